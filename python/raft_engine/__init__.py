@@ -66,6 +66,7 @@ from .replicated import Queue as Queue
 from .replicated import Replicated as Replicated
 from .replicated import Set as Set
 from .replicated import Since as Since
+from .replicated import SortedDict as SortedDict
 from .replicated import Timer as Timer
 from .replicated import command as command
 from .replicated import connect as connect

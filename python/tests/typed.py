@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Optional, assert_type
 
 import raft_engine
-from raft_engine import Changed, Dict, Lock, Queue, Rejected, Replicated, command, query
+from raft_engine import Changed, Dict, Lock, Queue, Rejected, Replicated, SortedDict, command, query
 
 
 @dataclass(frozen=True)
@@ -22,6 +22,7 @@ class Order:
 class Shop(Replicated):
     stock: Dict[str, int]
     orders: Queue[Order]
+    by_customer: SortedDict[tuple[str, int], Order]
     nightly: Lock
     sold: int = 0
 
@@ -91,6 +92,7 @@ def in_a_thread() -> None:
         assert_type(shop.reserve("a", 2, timeout=5), int)
         assert_type(shop.stock["a"], int)
         assert_type(shop.sold, int)
+        assert_type(next(shop.by_customer.range(prefix=("ada",), limit=50)), tuple[tuple[str, int], Order])
         shop.reserve(1)  # type: ignore[call-overload]
     with raft_engine.Node(Counter(), config) as node:
         assert_type(node.session().propose(b"5", timeout=5), raft_engine.Applied)

@@ -13,6 +13,7 @@ from ._query import BoundQuery, Query, query
 from ._queues import PriorityQueue, Queue
 from ._sequences import List
 from ._single import Counter
+from ._sorted import SortedDict
 from ._tables import Changed, Dict, Set
 from ._timers import PendingTimer, Timer
 from ._values import Json, Since
@@ -38,6 +39,7 @@ __all__ = [
     "Replicated",
     "Set",
     "Since",
+    "SortedDict",
     "Timer",
     "Watch",
     "command",

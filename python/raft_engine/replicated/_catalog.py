@@ -23,12 +23,14 @@ class Declaration(msgspec.Struct, frozen=True, omit_defaults=True):
         types: The types of its keys, values or items.
         initial: The encoded value of an attribute that has not been written.
         is_shelved: Whether a release with a migration has left it out, so that its absence is no longer suspicious.
+        key_layout: How the keys of a `SortedDict` are encoded for sorting.
     """
 
     kind: str
     types: dict[str, Description]
     initial: bytes = b""
     is_shelved: bool = False
+    key_layout: str = ""
 
 
 class Catalog(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -114,7 +116,10 @@ def _merge_field(name: str, recorded: Declaration, own: Declaration, found: list
         found.append(Conflict(f"changes `{name}` from `{recorded.kind}` to `{own.kind}`"))
         return recorded
     types = {role: merge(recorded.types[role], own.types[role], name, found) for role in own.types}
-    return Declaration(own.kind, types, recorded.initial)
+    if recorded.key_layout != own.key_layout:
+        change = f"changes what the keys of `{name}` are sorted by from `{recorded.key_layout}` to `{own.key_layout}`"
+        found.append(Conflict(change))
+    return Declaration(own.kind, types, recorded.initial, key_layout=recorded.key_layout)
 
 
 def misreadings(catalog: Catalog, key: str, signature: Signature) -> list[str]:

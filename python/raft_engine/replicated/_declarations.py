@@ -17,11 +17,12 @@ from ._queues import PriorityQueue, Queue
 from ._scope import Scopes
 from ._sequences import List
 from ._single import Counter, Value
+from ._sorted import SortedDict
 from ._tables import Dict, Set
 from ._values import hints_of
 from ._watch import Watches
 
-_FIELDS: set[Callable[..., Field[Any]]] = {Counter, Dict, Election, List, Lock, PriorityQueue, Queue, Set}
+_FIELDS: set[Callable[..., Field[Any]]] = {Counter, Dict, Election, List, Lock, PriorityQueue, Queue, Set, SortedDict}
 
 _MAY_BE_HIDDEN = ("every",)
 """The methods of `Replicated` whose names a class may use for something else."""

@@ -58,6 +58,8 @@ class Field[Seen](ProcessLocal):
     """The version of the built-in commands."""
     _initial = b""
     """The encoded initial value that the class declares."""
+    _key_layout = ""
+    """The `Order.layout` of the keys, if the table is sorted by them."""
     _has_keys = False
     _core: Core
 
@@ -82,7 +84,7 @@ class Field[Seen](ProcessLocal):
     def wait_for_change(self, *key: Any) -> NoReturn:
         """Exit the current command or query without effect, and rerun it when this field changes.
 
-        The method must have `waits=True`. Pass a `Dict` key or `Set` element to wait for changes to that item only. The
+        The method must have `waits=True`. Pass a key or a `Set` element to wait for changes to that item only. The
         method may also rerun spuriously.
         """
         scope = self._scopes.open()
@@ -141,12 +143,12 @@ class Field[Seen](ProcessLocal):
         return self._reading().view.only(self.name)
 
     def _pages[Item](
-        self, read: Callable[[str, int, int], bytes], codec: Codec[Item], positions: range
+        self, read: Callable[[str, int, int], bytes], decode: Callable[[bytes, bool], Iterable[Item]], positions: range
     ) -> Iterator[Iterable[Item]]:
         """Decode the keys or values at `positions`, whose step is 1 or -1. `read` is a method of a `View`."""
         length = 1
         while positions:
             page, positions = positions[:length], positions[length:]
             array = read(self.name, min(page[0], page[-1]), max(page[0], page[-1]) + 1)
-            yield codec.decode_many(array, reverse=page.step < 0)
+            yield decode(array, page.step < 0)
             length = min(2 * length, _PAGE_ITEMS) if len(array) < _PAGE_BYTES else max(length // 2, 1)

@@ -56,9 +56,9 @@ class Replicated(ProcessLocal):
         async with raft_engine.open(Shop, config) as shop:
             left = await shop.reserve.aio("a", 2)
 
-    Class annotations declare the state. Use `Dict`, `List`, `Set`, `Counter`, `Queue`, `PriorityQueue`, `Lock`,
-    `Election`, or a plain attribute with an initial value. Only commands can modify the state, and all stored values
-    must be immutable. A class attribute without an annotation must be an immutable constant.
+    Class annotations declare the state. Use `Dict`, `SortedDict`, `List`, `Set`, `Counter`, `Queue`, `PriorityQueue`,
+    `Lock`, `Election`, or a plain attribute with an initial value. Only commands can modify the state, and all stored
+    values are immutable. A class attribute without an annotation must be an immutable constant.
 
     Any thread can read the state directly, as in `shop.stock["a"]`, and sees every write that any server has
     acknowledged. Each such read asks the leader, so use `frozen` for several.

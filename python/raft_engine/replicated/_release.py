@@ -76,6 +76,7 @@ class Release:
                     type(field).__name__,
                     {role: codec.describe() for role, codec in field._codecs.items()},
                     field._initial,
+                    key_layout=field._key_layout,
                 )
                 for name, field in self.fields.items()
             }

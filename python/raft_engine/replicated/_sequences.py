@@ -29,7 +29,7 @@ class SequenceField[Item](Field[int]):
         table = self._table()
         positions = range(table.count(self.name))[part]
         if abs(positions.step) == 1:
-            return chain.from_iterable(self._pages(table.values, self._codec, positions))
+            return chain.from_iterable(self._pages(table.values, self._codec.decode_many, positions))
         return (self._codec.decode(self._encoded_at(table, position)) for position in positions)
 
     def _encoded_at(self, view: View, position: int) -> bytes:

@@ -1,4 +1,4 @@
-"""`Dict` and `Set`. Both preserve insertion order."""
+"""`Dict` and `Set`, which preserve insertion order, and the base class that `Dict` shares with `SortedDict`."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any, NoReturn, cast, overload
 
+import msgspec
+
 from .._native import View
 from ..errors import Rejected, SchemaError
 from ._field import Field, Home
@@ -34,7 +36,7 @@ _REQUIRED = object()
 
 @dataclass(frozen=True)
 class Changed[Key, Value]:
-    """A change reported by `Dict.watch` or `Set.watch`.
+    """A change reported by the `watch` of a `Dict`, `SortedDict` or `Set`.
 
     Attributes:
         key: The key or set element.
@@ -48,7 +50,7 @@ class Changed[Key, Value]:
 
 
 class _Table[Key, Value](Field[Changed[Key, Value]]):
-    """An insertion-ordered mapping from keys to values."""
+    """A table with keys. Unless a subclass encodes them differently, they are MessagePack, in insertion order."""
 
     _has_keys = True
 
@@ -64,36 +66,44 @@ class _Table[Key, Value](Field[Changed[Key, Value]]):
     def __contains__(self, key: object) -> bool:
         return self._stored(self._reading(), key) is not None
 
+    def _for_lookup(self, view: View, key: object, in_command: bool) -> bytes | None:
+        """Return the only key of the table under which `key` can be stored, or None if it is certainly absent."""
+        return (self._keys if in_command else self._keys_of_reads).for_lookup(view, key)
+
     def _stored(self, scope: Scope, key: object) -> bytes | None:
-        encoded = (self._keys if scope.stamp else self._keys_of_reads).for_lookup(scope.view, key)
+        encoded = self._for_lookup(scope.view, key, scope.stamp is not None)
         return None if encoded is None else scope.view.get(self.name, encoded)
 
     def __iter__(self) -> Iterator[Key]:
-        return self._iterate(self._table(), View.keys, self._key_codec)
+        return self._each_key(self._table())
+
+    def _each_key(self, table: View, reverse: bool = False) -> Iterator[Key]:
+        return self._iterate(table, View.keys, self._key_codec.decode_many, reverse)
 
     def _iterate[Item](
-        self, table: View, read: Callable[..., bytes], codec: Codec[Item], reverse: bool = False
+        self, table: View, read: Callable[..., bytes], decode: Callable[[bytes, bool], Iterable[Item]], reverse: bool
     ) -> Iterator[Item]:
         positions = range(table.count(self.name))[:: -1 if reverse else 1]
-        return chain.from_iterable(self._pages(functools.partial(read, table), codec, positions))
+        return chain.from_iterable(self._pages(functools.partial(read, table), decode, positions))
 
     def _remove(self, key: object) -> bool:
         """Remove a key, and return whether it existed."""
         view = self._writing()
-        encoded = self._keys.for_lookup(view, key)
+        encoded = self._for_lookup(view, key, True)
         if encoded is None or view.get(self.name, encoded) is None:
             return False
         view.remove(self.name, encoded)
         return True
 
-    def _pop_at(self, index: int) -> tuple[Key, bytes]:
+    def _pop_at[Item](self, index: int, items: Iterator[Item]) -> Item:
+        """Remove the first or the last entry. Return the first of `items`, which is decoded before the removal."""
         view = self._writing()
         entry = view.at(self.name, index % (view.count(self.name) or 1))
         if entry is None:
             raise MissingKeyError(f"{self.name} is empty")
-        key = self._key_codec.decode(entry[0])
+        item = next(items)
         view.remove(self.name, entry[0])
-        return key, entry[1]
+        return item
 
     def _missing(self, key: object) -> MissingKeyError:
         return MissingKeyError(f"{self.name} does not contain {key!r}")
@@ -145,27 +155,21 @@ for _name in ("le", "lt", "ge", "gt", "eq", "sub", "rsub", "xor", "rxor"):
     setattr(_SetOperations, f"__{_name}__", _consistently(getattr(AbstractSet, f"__{_name}__")))
 
 
-class Dict[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
-    """A replicated dict.
+class MappingField[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
+    """The behavior of a dict, whatever the layout of the table."""
 
-        class Shop(Replicated):
-            stock: Dict[str, int]
-
-            @command
-            def deliver(self, sku: str, count: int) -> None:
-                self.stock[sku] = self.stock.get(sku, 0) + count
-
-    A loop sees the contents as they were when it started, so its body may modify the dict. A missing key raises
-    KeyError, and a command that does not catch it is rejected.
-    """
+    _plain_key: type | None = None
+    """A class of keys whose MessagePack is their key in the table."""
+    _decode_value: Callable[[bytes], Value]
+    """Returns the value for what the table holds under a key."""
 
     def __init__(self, home: Home, name: str, key: Any, value: Any) -> None:
         super().__init__(home, name, key=key, value=value)
         self._values: Codec[Value] = self._codecs["value"]
-        self._plain_key = self._key_codec.plain_class
 
     def __repr__(self) -> str:
-        return f"Dict({dict(self._local(self._pairs))!r})"
+        pairs = ", ".join(f"{key!r}: {value!r}" for key, value in self._local(self._pairs))
+        return f"{type(self).__name__}({{{pairs}}})"
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Mapping):
@@ -174,7 +178,7 @@ class Dict[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
             return len(self) == len(other) and self.copy() == dict(other.items())
 
     def __reversed__(self) -> Iterator[Key]:
-        return self._iterate(self._table(), View.keys, self._key_codec, reverse=True)
+        return self._each_key(self._table(), reverse=True)
 
     def __getitem__(self, key: Key, default: Any = _REQUIRED) -> Value:
         # This is the most frequent read, so the usual case does without `_reading` and `_stored`.
@@ -189,16 +193,10 @@ class Dict[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
             stored = None
 
         if stored is not None:
-            return self._values.decode(stored)
+            return self._decode_value(stored)
         if default is _REQUIRED:
             raise self._missing(key)
         return cast(Value, default)
-
-    def __setitem__(self, key: Key, value: Value) -> None:
-        view = self._writing()
-        encoded = self._values.encode(value)
-        codec = self._key_codec
-        view.put(self.name, codec.encode(key) if codec.is_exact else self._keys.for_write(view, key), encoded)
 
     def __delitem__(self, key: Key) -> None:
         if not self._remove(key):
@@ -215,16 +213,15 @@ class Dict[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
         return self.__getitem__(key, default)
 
     def popitem(self) -> tuple[Key, Value]:
-        """Remove and return the most recently added (key, value) pair. Raises KeyError if the dict is empty."""
+        """Remove and return the last (key, value) pair in iteration order. Raises KeyError if the dict is empty."""
         self._writing()
-        value = next(self._each_value(self._table(), reverse=True), _ABSENT)  # This fails before the removal.
-        return self._pop_at(-1)[0], value
+        return self._pop_at(-1, self._pairs(reverse=True))
 
     def copy(self) -> dict[Key, Value]:
         """Return a copy as a plain dict."""
         with self._consistent():
             if len(copy := dict(self._pairs())) != len(self):
-                raise indistinguishable(self.name)
+                raise self._indistinguishable()
         return copy
 
     def keys(self) -> KeysView[Key]:
@@ -240,25 +237,70 @@ class Dict[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
         return _Items(self)
 
     def _each_value(self, table: View, reverse: bool = False) -> Iterator[Value]:
-        return self._iterate(table, View.values, self._values, reverse)
+        raise NotImplementedError
 
     def _pairs(self, reverse: bool = False) -> Iterator[tuple[Key, Value]]:
-        table = self._table()
-        return zip(self._iterate(table, View.keys, self._key_codec, reverse), self._each_value(table, reverse))
+        raise NotImplementedError
+
+    def _changed_key(self, key: bytes, old: bytes | None, new: bytes | None) -> Key:
+        raise NotImplementedError
+
+    def _indistinguishable(self) -> Exception:
+        """Return the exception for stored keys that a built-in dict considers equal."""
+        raise NotImplementedError
 
     def _seen(self, key: bytes, old: bytes | None, new: bytes | None) -> Changed[Key, Value]:
         self._local(self._reading)
-        previous = None
-        with contextlib.suppress(SchemaError):  # A migration has changed the type.
-            previous = None if old is None else self._values.decode(old)
-        return Changed(self._key_codec.decode(key), previous, None if new is None else self._values.decode(new))
+        changed, previous = self._changed_key(key, old, new), None
+        with contextlib.suppress(SchemaError, msgspec.DecodeError):  # A migration has changed the type.
+            previous = None if old is None else self._decode_value(old)
+        return Changed(changed, previous, None if new is None else self._decode_value(new))
+
+
+class Dict[Key, Value](MappingField[Key, Value]):
+    """A replicated dict.
+
+        class Shop(Replicated):
+            stock: Dict[str, int]
+
+            @command
+            def deliver(self, sku: str, count: int) -> None:
+                self.stock[sku] = self.stock.get(sku, 0) + count
+
+    A loop sees the contents as they were when it started, so its body may modify the dict. A missing key raises
+    KeyError, and a command that does not catch it is rejected.
+    """
+
+    def __init__(self, home: Home, name: str, key: Any, value: Any) -> None:
+        super().__init__(home, name, key, value)
+        self._plain_key = self._key_codec.plain_class
+        self._decode_value = self._values.decode
+
+    def __setitem__(self, key: Key, value: Value) -> None:
+        view = self._writing()
+        encoded = self._values.encode(value)
+        codec = self._key_codec
+        view.put(self.name, codec.encode(key) if codec.is_exact else self._keys.for_write(view, key), encoded)
+
+    def _each_value(self, table: View, reverse: bool = False) -> Iterator[Value]:
+        return self._iterate(table, View.values, self._values.decode_many, reverse)
+
+    def _pairs(self, reverse: bool = False) -> Iterator[tuple[Key, Value]]:
+        table = self._table()
+        return zip(self._each_key(table, reverse), self._each_value(table, reverse))
+
+    def _changed_key(self, key: bytes, old: bytes | None, new: bytes | None) -> Key:
+        return self._key_codec.decode(key)
+
+    def _indistinguishable(self) -> Exception:
+        return indistinguishable(self.name)
 
 
 # The standard views look up each key while they iterate, which fails if the key has been removed in the meantime.
 
 
 class _Keys[Key](_SetOperations[Key], KeysView[Key]):
-    _mapping: Dict[Key, Any]
+    _mapping: MappingField[Key, Any]
 
     def _consistent(self) -> contextlib.AbstractContextManager[object]:
         return self._mapping._consistent()
@@ -278,7 +320,7 @@ def _raise(error: Exception) -> NoReturn:
 
 
 class _Values[Value](ValuesView[Value]):
-    _mapping: Dict[Any, Value]
+    _mapping: MappingField[Any, Value]
 
     def __contains__(self, value: object) -> bool:
         return any(each is value or each == value for each in self)
@@ -291,7 +333,7 @@ class _Values[Value](ValuesView[Value]):
 
 
 class _Items[Key, Value](_SetOperations[tuple[Key, Value]], ItemsView[Key, Value]):
-    _mapping: Dict[Key, Value]
+    _mapping: MappingField[Key, Value]
 
     def _consistent(self) -> contextlib.AbstractContextManager[object]:
         return self._mapping._consistent()
@@ -347,7 +389,8 @@ class Set[Key](_Table[Key, bool], _SetOperations[Key], MutableSet[Key]):
 
     def pop(self) -> Key:
         """Remove and return the oldest element. Raises KeyError if the set is empty."""
-        return self._pop_at(0)[0]
+        self._writing()
+        return self._pop_at(0, iter(self))
 
     def __ior__(self, elements: Any) -> Any:  # type: ignore[misc]
         return super().__ior__(self._in_order(elements))

@@ -16,6 +16,7 @@ from ._keys import ONLY_KEY
 from ._migration import Migration
 from ._release import Release, with_version
 from ._scope import Scope
+from ._sorted import previous_entries
 from ._values import quoted, unpack_described
 
 
@@ -110,6 +111,8 @@ class Previous:
             case "Dict":
                 keys, values = unpack("key", view.keys(name, 0, count)), unpack("value", view.values(name, 0, count))
                 return frozendict(zip(keys, values))
+            case "SortedDict":
+                return previous_entries(name, field.types, view)
             case "Set":
                 return dict.fromkeys(unpack("key", view.keys(name, 0, count))).keys()
             case "List" | "Queue" | "PriorityQueue":

@@ -20,6 +20,10 @@ if TYPE_CHECKING:
 _Filter = Callable[[bytes | None, bytes | None], bool]
 
 
+class ObsoleteChangeError(Exception):
+    """A change removes a key that this release could never read, such as one from before a migration."""
+
+
 class Watches:
     """The watches of one object.
 
@@ -93,6 +97,7 @@ class Watch[Seen]:
         with self._lock:
             for _, key, old, new in changes:
                 if self._is_change(old, new):
+                    key = key if self._has_keys else b""  # The keys of a priority queue mean nothing to its watch.
                     first = self._pending.get(key, (old,))[0]
                     self._pending[key] = first, new
                     if self._has_keys and first == new:
@@ -122,7 +127,10 @@ class Watch[Seen]:
             if not self._pending:
                 return []
             key, (old, new) = self._pending.popitem(last=False)
-        return [self._decode(key, old, new)]
+        try:
+            return [self._decode(key, old, new)]
+        except ObsoleteChangeError:
+            return []
 
     def wait(self, timeout: float | None = None) -> bool:
         """Block until there is a change. Return False on timeout."""

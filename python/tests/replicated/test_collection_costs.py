@@ -15,7 +15,7 @@ from operator import delitem, setitem
 from typing import ClassVar
 
 import pytest
-from raft_engine import Dict, List, PriorityQueue, Queue, Rejected, Replicated, Set, command
+from raft_engine import Dict, List, PriorityQueue, Queue, Rejected, Replicated, Set, SortedDict, command
 
 SMALL, LARGE = 1_000, 16_000
 
@@ -26,6 +26,7 @@ class Store(Replicated):
     items: List[int]
     line: Queue[int]
     heap: PriorityQueue[int]
+    ordered: SortedDict[int, int]
 
     action: ClassVar[Callable]
 
@@ -49,6 +50,7 @@ def fill(store: Store, size: int) -> None:
         store.items.append(number)
         store.line.put(number)
         store.heap.put(number, number * 7919 % 1000)
+        store.ordered[number] = number
 
 
 def filled(size: int) -> Store:
@@ -112,6 +114,7 @@ READS = {
     "views": lambda s: [(len(view), next(iter(view))) for view in (s.table.keys(), s.table.values(), s.table.items())],
     "lookup": lambda s: (s.table[100], 100 in s.members, (100, 100) in s.table.items(), s.items[100], s.items[5:9]),
     "search": lambda s: (50 in s.items, s.items.index(50), 50 in s.line, 50 in s.table.values(), 0 in s.heap),
+    "range": lambda s: (list(s.ordered.range(after=300, limit=50)), next(s.ordered.range(stop=400, reverse=True))),
     "peek": lambda s: (s.line.peek(), s.heap.peek()),
     "compare": lambda s: (s.table == {}, s.members == set(), s.items == [], s.members >= {1}),
     "intersect": lambda s: (s.members & {100}, s.table.keys() & {100}, s.members.isdisjoint({-1})),
@@ -123,6 +126,8 @@ WRITES = {
     "Dict popitem": lambda s: s.table.popitem(),
     "Dict evict": lambda s: delitem(s.table, next(iter(s.table))),
     "Dict evict in a loop": evict_in_a_loop,
+    "SortedDict remove and set": lambda s: setitem(s.ordered, 200, s.ordered.pop(200)),
+    "SortedDict popitem": lambda s: s.ordered.popitem(),
     "Set add": lambda s: s.members.add(-len(s.members) - 2),
     "Set pop": lambda s: s.members.pop(),
     "Set operators": lambda s: s.members.__ior__({-2}).__ixor__({-3}).__isub__({-2}),

@@ -6,7 +6,7 @@ import copy
 import heapq
 import operator
 from collections import deque
-from collections.abc import MutableSet
+from collections.abc import MutableMapping, MutableSet
 from typing import ClassVar, Union
 
 import msgspec
@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
-from raft_engine import Command, Dict, List, PriorityQueue, Queue, Rejected, Replicated, Set, command
+from raft_engine import Command, Dict, List, PriorityQueue, Queue, Rejected, Replicated, Set, SortedDict, command
 
 from .roundtrip import encoded_call, restore, snapshot_of
 
@@ -43,6 +43,57 @@ class PlainSet(MutableSet):
 
     def discard(self, element):
         self.elements.pop(element, None)
+
+
+class PlainSortedDict(MutableMapping):
+    """A dict that is sorted on every use."""
+
+    def __init__(self):
+        self.entries = {}
+
+    def __getitem__(self, key):
+        return self.entries[key]
+
+    def __setitem__(self, key, value):
+        self.entries[self.as_stored(key)] = value
+
+    def __delitem__(self, key):
+        del self.entries[key]
+
+    def __iter__(self):
+        return iter(self.copy())
+
+    def __len__(self):
+        return len(self.entries)
+
+    def as_stored(self, key):
+        return key if isinstance(key, tuple) else float(key)
+
+    def copy(self):
+        return dict(sorted(self.entries.items()))
+
+    def keys(self):
+        return self.copy().keys()
+
+    def values(self):
+        return self.copy().values()
+
+    def items(self):
+        return self.copy().items()
+
+    def popitem(self):
+        key, _ = self.copy().popitem()
+        return key, self.pop(key)
+
+    def range(self, start=None, stop=None, *, prefix=None, after=None, reverse=False, limit=None):
+        return [
+            (key, value)
+            for key, value in sorted(self.entries.items(), reverse=reverse)
+            if (start is None or key >= start)
+            and (stop is None or key < stop)
+            and (prefix is None or key[: len(prefix)] == prefix)
+            and (after is None or (key < after if reverse else key > after))
+        ][:limit]
 
 
 class PlainQueue(deque):
@@ -107,6 +158,27 @@ DICT = {
     "set in a loop": lambda c, key, a, b: [(v, c.update({a + v: b})) for v in loop(c, c.values())],
 }
 
+SORTED_DICT = {
+    # A bool cannot be stored as a float.
+    **{name: lambda c, key, a, b, run=run: run(c, +key, a, b) for name, run in DICT.items()},
+    "set negative": lambda c, key, a, b: operator.setitem(c, -key, a),
+    "look up any number": lambda c, key, a, b: c.get(key),
+    "range": lambda c, key, a, b: [list(c.range(*bounds)) for bounds in ((a, b), (key,), (None, key))],
+    "page": lambda c, key, a, b: list(c.range(after=key, reverse=a < 4, limit=abs(b))),
+    "delete in a range": lambda c, key, a, b: [(k, c.pop(k + 1, None)) for k, _ in c.range(a, b)],
+}
+
+SORTED_TUPLES = {
+    "set": lambda c, key, a, b: operator.setitem(c, (a % 3, b, a)[: int(key)], a),
+    "update": lambda c, key, a, b: c.update({(number % 3, number): b for number in range(a, a + 12)}),
+    "pop": lambda c, key, a, b: c.pop((key, b), None),
+    "popitem": lambda c, key, a, b: c.popitem(),
+    "range": lambda c, key, a, b: list(c.range((key,), (a % 4, b), reverse=a < b)),
+    "prefix": lambda c, key, a, b: [list(c.range(prefix=(key, b)[:length])) for length in range(3)],
+    "page": lambda c, key, a, b: list(c.range(prefix=(a % 3,), after=(key, b), reverse=a < 4, limit=3)),
+    "every bound": lambda c, key, a, b: list(c.range((0, a), (2, b), after=(key,), reverse=a < b)),
+}
+
 SET = {
     "add": lambda c, key, a, b: c.add(key),
     "discard": lambda c, key, a, b: c.discard(key),
@@ -165,6 +237,8 @@ PRIORITY_QUEUE = {
 
 COLLECTIONS = {
     "Dict": (Dict[Key, int], dict, DICT),
+    "SortedDict": (SortedDict[float, int], PlainSortedDict, SORTED_DICT),
+    "SortedDict of tuples": (SortedDict[tuple[int, ...], int], PlainSortedDict, SORTED_TUPLES),
     "Set": (Set[Key], PlainSet, SET),
     "List": (List[Key], list, LIST),
     "Queue": (Queue[Key], PlainQueue, QUEUE),

@@ -13,9 +13,11 @@ from .codec import Codec, Format, split
 from .description import Conflict, count_defaults, has_positions, merge, quoted
 from .markers import Json, Since
 from .nesting import MAX_NESTING
+from .order import order_of
 from .previous import unpack_described
 from .records import UnresolvedError, hints_of
 from .shape import Description, Packing, encode
+from .sortable import Sortable, write_prefix
 
 __all__ = [
     "MAX_NESTING",
@@ -27,13 +29,16 @@ __all__ = [
     "Json",
     "Packing",
     "Since",
+    "Sortable",
     "UnresolvedError",
     "count_defaults",
     "encode",
     "has_positions",
     "hints_of",
     "merge",
+    "order_of",
     "quoted",
     "split",
     "unpack_described",
+    "write_prefix",
 ]

@@ -29,6 +29,7 @@ class Format:
     an out-of-range integer, because a correct command can reach these limits, as when a sum overflows.
 
     Attributes:
+        shape: The parsed annotation.
         versions: The versions that added attributes to the classes in the annotation.
         version: The highest of these, or 1.
         is_recursive: Whether values can exceed the nesting limit.
@@ -42,7 +43,7 @@ class Format:
             raise type(error)(f"{place}: {error}") from None
 
         self._place = place
-        self._shape = parser.shape
+        self.shape = parser.shape
         self.versions = parser.versions
         self.version = max(parser.versions, default=1)
         self._constraints = parser.constraints
@@ -50,7 +51,7 @@ class Format:
 
     def describe(self) -> Description:
         """Describe the annotation. This calls the default factories of its classes."""
-        return describe(self._shape)
+        return describe(self.shape)
 
     def outline(self) -> bytes:
         """Return bytes that are equal for two annotations only if they allow the same data."""
@@ -59,7 +60,7 @@ class Format:
     def pack(self, value: Any, packing: Packing = _IN_CALLS) -> Any:
         """Return the plain data for a value."""
         try:
-            plain = self._shape.pack(value, packing)
+            plain = self.shape.pack(value, packing)
             if self.is_recursive and not is_shallow(memoryview(encode(plain))):
                 raise too_deep(self._place)
         except MismatchError as error:
@@ -73,7 +74,7 @@ class Format:
     def unpack(self, plain: Any) -> Any:
         """Return the value for plain data whose nesting is within the limit."""
         try:
-            return self._shape.unpack(plain)
+            return self.shape.unpack(plain)
         except MismatchError as error:
             raise TypeError(f"{self._place}: {error}") from None
 
@@ -106,7 +107,7 @@ class Codec[Value](Format):
     def __init__(self, kind: Any, place: str) -> None:
         super().__init__(kind, place, Scope(immutable="values of replicated state"))
         self.packing = Packing(omits_added=False)
-        self.is_exact = self._shape.is_exact
+        self.is_exact = self.shape.is_exact
         self.plain_class: type | None = kind if kind in (str, bytes, int) else None
 
         # msgspec's decoder is several times faster than `unpack`, but drops unknown attributes and fills in the class's
@@ -114,13 +115,13 @@ class Codec[Value](Format):
         self._native: msgspec.msgpack.Decoder[Any] | None = None
         self._native_many: msgspec.msgpack.Decoder[Any] | None = None
         self._header: int | None = None  # A first byte that makes that check unnecessary.
-        if self._shape.is_native:
+        if self.shape.is_native:
             with contextlib.suppress(TypeError):  # msgspec supports fewer unions and literals.
                 self._native, self._native_many = msgspec.msgpack.Decoder(kind), msgspec.msgpack.Decoder(list[kind])
 
     def adopt(self, recorded: Description) -> None:
         """Give values that lack an attribute its recorded default."""
-        if adopt(self._shape, recorded):
+        if adopt(self.shape, recorded):
             self._native = self._native_many = None
         is_unchanged = without_defaults(recorded) == without_defaults(self.describe())
         self._header = header_of_flat_record(recorded) if is_unchanged else None
@@ -146,7 +147,7 @@ class Codec[Value](Format):
                 pass  # This includes the errors of a default factory or of an enum's `_missing_`.
 
         try:
-            value = self._shape.unpack(_decode(encoded))
+            value = self.shape.unpack(_decode(encoded))
         except MismatchError as error:
             raise SchemaError(
                 f"{self._place} has a value that this release cannot represent: {error}. The value is intact, so use "
