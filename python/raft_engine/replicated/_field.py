@@ -6,12 +6,14 @@ A field has no contents of its own. It encodes and decodes the table of the same
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from .._process import ProcessLocal
 from ..errors import RaftError
 from ._command import FIRST_VERSION
+from ._in_place import originals_in
 from ._scope import Scope, Scopes
 from ._values import Codec
 from ._watch import Watch, Watches
@@ -69,7 +71,10 @@ class Field[Seen](ProcessLocal):
         self._scopes, self._watches = home
         self._contents: dict[str, Codec[Any]] = {}  # The `Version.content` of the built-in commands.
         self._current = home.scopes.current.get
-        self._codecs: dict[str, Codec[Any]] = {role: Codec(kind, name) for role, kind in types.items()}
+        originals = functools.partial(originals_in, home.scopes)
+        self._codecs: dict[str, Codec[Any]] = {
+            role: Codec(kind, name, is_key=role == "key", originals=originals) for role, kind in types.items()
+        }
 
     def watch(self) -> Watch[Seen]:
         """Return an iterator over future changes, for use with `for` or `async for`.

@@ -220,6 +220,8 @@ class Machine(StoreMachine):
         result = method.encode_result(method.call(*arguments), self._result_limit)
         if scope.refusal is not None:
             raise scope.refusal
+        if scope.originals is not None:
+            scope.originals.refuse_changes()
         if (
             scope.finished
             and call.names is not None

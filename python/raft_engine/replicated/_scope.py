@@ -12,6 +12,7 @@ from ._agenda import LOG_TIME
 from ._command import Version, encode_call
 from ._exceptions import OUTDATED, PENDING
 from ._fit import Fit
+from ._values import Originals
 
 if TYPE_CHECKING:
     from .._native import View
@@ -42,6 +43,7 @@ class Scope:
     timer = 0
     finished: tuple[int, ...] = ()
     refusal: SchemaError | None = None
+    originals: Originals | None = None  # The `Json` values that the running command has used, if any.
     has_read_version = False
     _random: random.Random | None = None
 
@@ -59,7 +61,7 @@ class Scope:
     def begin(self, stamp: tuple[int, int, int], client: str | None = None, timer: int = 0) -> None:
         """Start the next transaction."""
         self.stamp, self.client, self.timer = stamp, client, timer
-        self.method = self.refusal = self._random = None
+        self.method = self.refusal = self.originals = self._random = None
         self.has_read_version, self.finished = False, ()
 
     @property

@@ -25,7 +25,9 @@ class Value[Stored](Field[Stored]):
         scope, last = self._reading(), self._last
         encoded = scope.view.get(self.name, ONLY_KEY) or scope.fit.merged.fields[self.name].initial
         if last is None or last[0] != encoded or last[1] is not scope.fit:
-            last = self._last = encoded, scope.fit, self._codec.decode(encoded)
+            last = encoded, scope.fit, self._codec.decode(encoded)
+            if not self._codec.has_json:  # `heapq` could change a shared list for all later reads.
+                self._last = last
         return last[2]
 
     def write(self, value: Stored) -> None:

@@ -31,6 +31,7 @@ from ._scope import Scope
 from ._values import Codec, Packing, encode
 
 _ABSENT: Any = object()
+_NONE: Any = None
 _REQUIRED = object()
 
 
@@ -211,6 +212,13 @@ class MappingField[Key, Value](_Table[Key, Value], MutableMapping[Key, Value]):
     def get(self, key: Key, default: Any = None) -> Any:
         """Return the value of a key, or the default."""
         return self.__getitem__(key, default)
+
+    def setdefault(self, key: Key, default: Value = _NONE) -> Value:
+        """Return the value of a key, after storing the default if the key is missing."""
+        if (value := self.__getitem__(key, _ABSENT)) is not _ABSENT:
+            return value
+        self[key] = default
+        return self[key] if self._values.has_json else default  # Changing the default would not change the state.
 
     def popitem(self) -> tuple[Key, Value]:
         """Remove and return the last (key, value) pair in iteration order. Raises KeyError if the dict is empty."""

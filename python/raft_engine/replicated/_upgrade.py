@@ -12,6 +12,7 @@ from ..errors import SchemaError
 from . import _claims, _leases
 from ._catalog import Catalog, Declaration, write_catalog
 from ._import_state import UNDECLARED
+from ._in_place import refusing_changes_in_place
 from ._keys import ONLY_KEY
 from ._migration import Migration
 from ._release import Release, with_version
@@ -55,7 +56,8 @@ def _migrate(release: Release, scope: Scope, migration: Migration) -> None:
     unavailable = {name: fit.unavailable.get(name, fit.conflicts[name]) for name in fit.conflicts}
     scope.refit(dataclasses.replace(fit, unavailable=unavailable, guarded=frozenset(own)))
     scope.migrated = set(converted)
-    migration.function(release.owner, *([old] if migration.takes_old else []))
+    with refusing_changes_in_place(scope):
+        migration.function(release.owner, *([old] if migration.takes_old else []))
 
     if emptied := sorted(name for name in converted - old._discarded if not view.count(name)):
         raise SchemaError(

@@ -9,6 +9,7 @@ import zoneinfo
 import msgspec
 import pydantic
 from raft_engine import Command, Dict, Replicated, command, query, testing
+from raft_engine.replicated._values.read_only import READ_ONLY
 
 
 def echo_class(kind):
@@ -111,4 +112,4 @@ def described(value):
         parts = [described(getattr(value, field.name)) for field in dataclasses.fields(value)]
     else:
         parts = repr(value)
-    return type(value), parts
+    return next((kind for kind, subclass in READ_ONLY.items() if type(value) is subclass), type(value)), parts

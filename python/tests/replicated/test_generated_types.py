@@ -27,6 +27,7 @@ class Case(NamedTuple):
     values: st.SearchStrategy
     is_supported: bool = True
     is_storable: bool = True
+    is_hashable: bool = True
 
 
 class Color(enum.Enum):
@@ -72,7 +73,7 @@ LEAVES = [
     Case(NewType("Name", str), st.text()),
     Case(Annotated[int, msgspec.Meta(gt=0, le=9)], st.integers(1, 9)),
     Case(Annotated[str, annotated_types.Len(1, 3)], st.text(min_size=1, max_size=3)),
-    Case(Json, JSON, is_storable=False),
+    Case(Json, JSON, is_hashable=False),
 ]
 DOUBTFUL_LEAVES = [
     Case(Any, st.sampled_from([(1, 2), Color.RED, {1}]), False, False),
@@ -85,7 +86,8 @@ DOUBTFUL_LEAVES = [
 
 def combined(kind, values, parts, is_immutable=True):
     is_storable = is_immutable and all(part.is_storable for part in parts)
-    return Case(kind, values, all(part.is_supported for part in parts), is_storable)
+    is_supported, is_hashable = all(part.is_supported for part in parts), all(part.is_hashable for part in parts)
+    return Case(kind, values, is_supported, is_storable, is_hashable)
 
 
 def sequence(item, container):
@@ -98,7 +100,8 @@ def fixed_tuple(items):
 
 
 def hashed(item):
-    return item._replace(is_supported=item.is_storable)
+    is_allowed = item.is_storable and item.is_hashable
+    return item._replace(is_supported=is_allowed, is_storable=is_allowed)
 
 
 def set_of(item, container):

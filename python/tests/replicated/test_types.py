@@ -19,7 +19,6 @@ import annotated_types
 import msgspec
 import pydantic
 import pytest
-import raft_engine
 from msgspec import Meta
 from raft_engine import Dict, Rejected, Replicated, command, query
 from raft_engine.replicated._values import Codec, encode
@@ -391,7 +390,7 @@ def test_an_unsupported_annotation_is_rejected_when_the_class_is_defined(kind, m
             type("Wrong", (Replicated,), {"method": method})
 
 
-@pytest.mark.parametrize("kind", [Draft, Options, tuple[list[int], ...], Box[set[int]], Identity, raft_engine.Json])
+@pytest.mark.parametrize("kind", [Draft, Options, tuple[list[int], ...], Box[set[int]], Identity])
 def test_stored_values_must_be_immutable(kind):
     with pytest.raises(TypeError, match="must be immutable"):
         store_class(kind)

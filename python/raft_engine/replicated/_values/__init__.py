@@ -14,19 +14,22 @@ from .description import Conflict, count_defaults, has_positions, merge, quoted
 from .markers import Json, Since
 from .nesting import MAX_NESTING
 from .order import order_of
-from .previous import unpack_described
+from .originals import Originals
+from .previous import ORIGINALS_OF_OLD, unpack_described
 from .records import UnresolvedError, hints_of
 from .shape import Description, Packing, encode
 from .sortable import Sortable, write_prefix
 
 __all__ = [
     "MAX_NESTING",
+    "ORIGINALS_OF_OLD",
     "Arguments",
     "Codec",
     "Conflict",
     "Description",
     "Format",
     "Json",
+    "Originals",
     "Packing",
     "Since",
     "Sortable",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import msgspec
@@ -11,6 +11,7 @@ import msgspec
 from ...errors import Rejected, SchemaError
 from .description import adopt, describe, header_of_flat_record, without_defaults
 from .nesting import is_shallow, too_deep
+from .originals import Originals
 from .parser import Parser, Scope
 from .shape import Description, MismatchError, Packing, encode
 
@@ -48,6 +49,7 @@ class Format:
         self.version = max(parser.versions, default=1)
         self._constraints = parser.constraints
         self.is_recursive = parser.is_recursive
+        self._stored_json = parser.stored_json
 
     def describe(self) -> Description:
         """Describe the annotation. This calls the default factories of its classes."""
@@ -102,10 +104,18 @@ class Codec[Value](Format):
         packing: How to encode values. Every attribute is stored, so that changing a default cannot affect them.
         is_exact: See `Shape`.
         plain_class: The annotation if it is `str`, `bytes` or `int`, and otherwise None.
+        has_json: Whether values can contain `Json`.
     """
 
-    def __init__(self, kind: Any, place: str) -> None:
-        super().__init__(kind, place, Scope(immutable="values of replicated state"))
+    def __init__(
+        self, kind: Any, place: str, is_key: bool = False, originals: Callable[[], Originals | None] = lambda: None
+    ) -> None:
+        """For `originals`, see `StoredJson`."""
+        super().__init__(kind, place, Scope(immutable="values of replicated state", is_key=is_key))
+        self.has_json = bool(self._stored_json)
+        for shape in self._stored_json:
+            shape.place, shape.originals = place, originals
+
         self.packing = Packing(omits_added=False)
         self.is_exact = self.shape.is_exact
         self.plain_class: type | None = kind if kind in (str, bytes, int) else None

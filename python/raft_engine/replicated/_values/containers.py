@@ -11,14 +11,15 @@ from collections import abc
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from .read_only import ReadOnlyDict, ReadOnlyList
 from .shape import MismatchError, Packing, Shape, Type, encode
 
-_SEQUENCES = (list, tuple)
+_SEQUENCES = (list, tuple, ReadOnlyList)
 _SETS = (set, frozenset)
-_DICTS = (dict, collections.OrderedDict, collections.defaultdict, collections.Counter)
+_DICTS = (dict, collections.OrderedDict, collections.defaultdict, collections.Counter, ReadOnlyDict)
 
 CONTAINERS: dict[Any, type] = {
-    **{kind: kind for kind in (*_SEQUENCES, *_SETS, dict, collections.OrderedDict)},
+    **{kind: kind for kind in (list, tuple, *_SETS, dict, collections.OrderedDict)},
     abc.Sequence: list,
     abc.Set: set,
     abc.Mapping: dict,

@@ -27,4 +27,7 @@ class Since:
 
 
 Json = Annotated[Any, "raft_engine.Json"]
-"""An argument or result made of None, bool, int, float, str, lists, and dicts with str keys."""
+"""A value made of None, bool, int, float, str, lists, and dicts with str keys.
+
+When it is read from a field, its lists and dicts are read-only. To change it, store a changed copy.
+"""

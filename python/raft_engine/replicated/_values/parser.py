@@ -17,6 +17,7 @@ from .containers import CONTAINERS, FixedTuple, Items, Mapping, TypedDict
 from .markers import Json, Since
 from .records import Attribute, Declared, Record, annotated, hints_of
 from .shape import Shape, name_of
+from .stored_json import StoredJson
 from .times import Time
 from .unions import OneOf
 
@@ -38,7 +39,7 @@ SCALARS: dict[Any, Shape] = {
 _IMMUTABLE_ADVICE = {
     list: "use tuple[T, ...] instead of list",
     set: "use frozenset instead of set",
-    dict: "use a frozen dataclass, or a Dict field with tuple keys, instead of dict",
+    dict: "use a frozen dataclass, raft_engine.Json, or a Dict field with tuple keys, instead of dict",
 }
 
 
@@ -48,10 +49,12 @@ class Scope(NamedTuple):
     Attributes:
         immutable: The name for values that must be immutable here, or an empty string if they may be mutable.
         is_in_model: Whether the annotation is part of a pydantic model's attribute.
+        is_key: Whether it is part of a key or a set element.
     """
 
     immutable: str = ""
     is_in_model: bool = False
+    is_key: bool = False
 
     def refuse_mutable(self, advice: str) -> None:
         """Raise TypeError if values must be immutable here."""
@@ -67,6 +70,7 @@ class Parser:
         versions: The versions in `Since` markers.
         is_recursive: Whether values can be nested to any depth.
         constraints: The text of the literals and the metadata.
+        stored_json: The shapes of the `Json` values that must be immutable.
     """
 
     def __init__(self, hint: Any, scope: Scope) -> None:
@@ -74,6 +78,7 @@ class Parser:
         self.versions: set[int] = set()
         self.is_recursive = False
         self.constraints: list[str] = []
+        self.stored_json: list[StoredJson] = []
         self._open: dict[object, Shape] = {}  # The classes whose attributes are being parsed.
         self._records: list[Record] = []  # One for each place, because their recorded defaults may differ.
 
@@ -108,7 +113,7 @@ class Parser:
         if origin is Any or origin is object:
             raise TypeError(
                 f"{name_of(hint)} allows values that cannot be encoded: specify the type, or use raft_engine.Json for "
-                "unstructured arguments and results"
+                "unstructured data"
             )
         if isinstance(origin, type) and (shape := self._class(hint, origin, arguments, scope)) is not None:
             return shape
@@ -131,7 +136,7 @@ class Parser:
         if record is None and not (issubclass(kind, dict) and hasattr(kind, "__required_keys__")):
             return None
 
-        key = (kind, arguments, scope.immutable)
+        key = (kind, arguments, scope.immutable, scope.is_key)
         if key in self._open:
             self.is_recursive = True
             return self._open[key]
@@ -151,14 +156,21 @@ class Parser:
         return constrain(self._json(scope) if is_json else self._parse(hint, scope), metadata, scope.is_in_model)
 
     def _json(self, scope: Scope) -> Shape:
-        scope.refuse_mutable("store JSON as a string, or use a frozen dataclass")
+        if scope.is_key:
+            raise TypeError(
+                "Json cannot be part of a key or a set element: use a string, a tuple or a frozen dataclass"
+            )
         self.is_recursive = True
 
         text = SCALARS[str]
         items, mapping = Items(list, text), Mapping(dict, text, text)
         shape = OneOf([*(SCALARS[kind] for kind in (type(None), bool, int, float, str)), items, mapping])
         items.item = mapping.value = shape
-        return shape
+        if not scope.immutable:
+            return shape
+
+        self.stored_json.append(stored := StoredJson(shape))
+        return stored
 
     def _union(self, members: tuple[Any, ...], scope: Scope) -> Shape:
         literals = [member for member in members if typing.get_origin(member) is Literal]
@@ -177,7 +189,7 @@ class Parser:
         if len(arguments) != (2 if kind in (dict, tuple) else 1):
             raise TypeError(f"{declared.__name__} needs type arguments, as in `tuple[int, ...]` or `dict[str, int]`")
 
-        hashed = scope._replace(immutable=scope.immutable or "set elements and dict keys")
+        hashed = scope._replace(immutable=scope.immutable or "set elements and dict keys", is_key=True)
         if kind is dict:
             return Mapping(declared, self._parse(arguments[0], hashed), self._parse(arguments[1], scope))
         return Items(declared, self._parse(arguments[0], hashed if kind in (set, frozenset) else scope))

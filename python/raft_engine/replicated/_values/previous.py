@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from contextvars import ContextVar
 from typing import Any
 
 import msgspec
 
+from .originals import Originals
 from .parser import SCALARS
 from .shape import Description, MismatchError, Type
 from .stand_ins import OldMember, OldRecord
+from .stored_json import unpack_json
+
+ORIGINALS_OF_OLD: ContextVar[Originals | None] = ContextVar("originals_of_old", default=None)
+"""Where the running migration remembers the `Json` values that it reads from `old`."""
 
 _SCALARS = {shape.name: shape for shape in SCALARS.values()}
 _FORMS: dict[str, Any] = {"record": dict, "row": list, "tuple": list, "sequence": list, "set": list, "flags": int}
@@ -28,6 +34,8 @@ def unpack_described(description: Description, plain: Any, parents: tuple[Type, 
 def _fits(described: Type, plain: Any) -> bool:
     if described.kind in _SCALARS:
         return type(plain) in _SCALARS[described.kind].forms
+    if described.kind == "json":
+        return type(plain) is not bytes
     if described.kind == "enum":
         return any(type(value) is type(plain) for _, value in described.members)
     if type(plain) is not _FORMS[described.kind]:
@@ -48,6 +56,8 @@ def _unpack(described: Type, plain: Any, parents: tuple[Type, ...]) -> Any:
             return OldMember(name, plain, tuple(aliases))
         case "flags":
             return OldMember("|".join(name for name, bits in described.members if bits and plain & bits == bits), plain)
+        case "json":
+            return unpack_json(plain, "old", ORIGINALS_OF_OLD.get())
         case "sequence":
             return tuple(part("item", item) for item in plain)
         case "set":

@@ -11,6 +11,7 @@ import itertools
 from collections.abc import Sequence
 from typing import Any
 
+from .read_only import READ_ONLY
 from .records import Record
 from .shape import MismatchError, Packing, Shape
 
@@ -37,6 +38,7 @@ class OneOf(Shape):
         self.name = " | ".join(member.name for member in members)
         self.classes = frozenset(self._by_class)
         self.forms = frozenset(self._by_form)
+        self._by_class |= {READ_ONLY[kind]: self._by_class[kind] for kind in self.classes & READ_ONLY.keys()}
         self.is_native = all(member.is_native for member in members)
         # Members such as `int` and `bool` have equal values.
         self.is_exact = all(member.is_exact for member in members) and len(self.classes - {type(None)}) == 1
