@@ -155,6 +155,8 @@ def measures() -> dict[str, Measure]:
         Measure("python_pysyncobj_256x128", "256 awaited, 128 B, PySyncObj vs. C", "commands/s", None, True),
         Measure("python_pysyncobj_p50_1x128", "1 awaited, 128 B, p50, PySyncObj vs. C", "us", None, False),
         Measure("python_snapshot_pause", "snapshot of 1 M values, slowest command", "ms", None, False),
+        # The floor is a `SortedDict` with a thousand keys.
+        Measure("python_sorted_page", "page of 50, 1 M vs. 1,000 sorted keys", "us", 2, False),
         # The floor is the Python package of another checkout.
         Measure("python_rc2_dict_256x128", "256 awaited, replicated Dict vs. rc.2", "commands/s", 1.4, True),
         Measure("python_rc2_dict_p50_1x128", "1 awaited, p50, replicated Dict vs. rc.2", "us", 1.1, False),

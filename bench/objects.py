@@ -40,6 +40,15 @@ def migration_seconds() -> float:
         return _run("migrate", Path(directory, "1"), None)["migration"]
 
 
+def sorted_pages(rounds: int) -> Iterator[tuple[float, float]]:
+    """Yields the microseconds for a page of a `SortedDict` with a million keys, and of one with a thousand."""
+    with tempfile.TemporaryDirectory(dir=DATA) as directory:
+        _run("fill_sorted", Path(directory, "1"), None)
+        for _ in range(rounds):
+            figures = _run("page", Path(directory, "1"), None)
+            yield figures["many"], figures["few"]
+
+
 def _run(step: str, data: Path, env: Environment) -> Figures:
     figures: Figures = json.loads(check_output([HERE / "python" / "large_object.py", step, data], env=env, timeout=600))
     return figures

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from measures import READS, figure, measures, table
-from objects import large_objects, migration_seconds, rc_2_package
+from objects import large_objects, migration_seconds, rc_2_package, sorted_pages
 from scale import Scale
 from servers import DATA, Node, NodeError, NotInTime, Servers
 
@@ -439,7 +439,7 @@ class Bench:
 
     def python(self) -> None:
         """Compares the Python applications with the C application. Only one is under load at a time."""
-        others = ("python_snapshot_pause", "python_rc2_", "python_migration")
+        others = ("python_snapshot_pause", "python_rc2_", "python_migration", "python_sorted_page")
         if not any(name.startswith("python_") and not name.startswith(others) for name in self.wanted):
             return
 
@@ -467,7 +467,7 @@ class Bench:
                 servers.check_replicas()
 
     def objects(self) -> None:
-        """Compares replicated objects with those of 1.0.0-rc.2, and times a migration."""
+        """Compares replicated objects with those of 1.0.0-rc.2, and times a migration and sorted pages."""
         if any(name.startswith("python_rc2_") for name in self.wanted):
             package = rc_2_package()
             node = Path("bench", "python", "replicated_node.py")
@@ -482,6 +482,10 @@ class Bench:
 
         if "python_migration" in self.wanted:
             self.record("python_migration", migration_seconds())
+
+        if "python_sorted_page" in self.wanted:
+            for many, few in sorted_pages(self.rounds):
+                self.record("python_sorted_page", many, few)
 
     def snapshot_pause(self) -> None:
         """Measures how long a snapshot of a large replicated object pauses commands."""

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 """Measures one server with a million dataclass values, and prints the result as JSON.
 
-Run `fill` first, and then `restart` or `migrate` with the same directory. Only `migrate` needs the current package.
+Run `fill` first, and then `restart` or `migrate` with the same directory. For a `SortedDict`, run
+`fill_sorted` and then `page`. Only `fill` and `restart` also work with the package of 1.0.0-rc.2.
 """
 
 import argparse
 import dataclasses
 import json
+import random
 import re
 import time
 from collections.abc import Callable
@@ -14,10 +16,14 @@ from pathlib import Path
 from typing import Any
 
 import raft_engine
-from snapshot_pause import KEYS_PER_COMMAND, Site
+from snapshot_pause import KEYS_PER_COMMAND, Site, User
 
 KEYS = 1_000_000
 READS = 100_000
+FEW_KEYS = 1000
+PAGE_ITEMS = 50
+PAGES_PER_TURN = 200
+TURNS = 25
 
 
 def seconds(work: Callable[[], object]) -> float:
@@ -72,8 +78,54 @@ def migrate(config: raft_engine.Config) -> dict[str, float]:
         return {"migration": time.perf_counter() - began}
 
 
+def sorted_key(number: int) -> tuple[str, int]:
+    return f"tenant-{number // 100:05}", number
+
+
+def directory_class() -> Any:
+    """Defines the class on demand, because 1.0.0-rc.2 has no `SortedDict`."""
+
+    class Directory(raft_engine.Replicated):
+        many: raft_engine.SortedDict[tuple[str, int], User]
+        few: raft_engine.SortedDict[tuple[str, int], User]
+
+        @raft_engine.command
+        def register(self, field: str, first: int, total: int) -> None:
+            users = getattr(self, field)
+            for step in range(first, first + KEYS_PER_COMMAND):
+                number = step * 7919 % total
+                users[sorted_key(number)] = User(f"name {number}", f"{number}@example.org", number)
+
+    return Directory
+
+
+def fill_sorted(config: raft_engine.Config) -> dict[str, float]:
+    with raft_engine.open(directory_class(), config) as directory:
+        for field, total in (("many", KEYS), ("few", FEW_KEYS)):
+            for first in range(0, total, KEYS_PER_COMMAND):
+                directory.register(field, first, total)
+        directory.node.snapshot()
+    return {}
+
+
+def page(config: raft_engine.Config) -> dict[str, float]:
+    """Returns the microseconds for a page at a random position. The two sizes take turns."""
+
+    def read_pages(users: Any, cursors: list[tuple[str, int]]) -> None:
+        for cursor in cursors:
+            items = list(users.range(after=cursor, limit=PAGE_ITEMS))
+            assert len(items) == PAGE_ITEMS
+
+    spent = {"many": 0.0, "few": 0.0}
+    with raft_engine.open(directory_class(), config) as directory, directory.frozen(timeout=600):
+        for field, total in [("many", KEYS), ("few", FEW_KEYS)] * TURNS:
+            cursors = [sorted_key(random.randrange(total - PAGE_ITEMS)) for _ in range(PAGES_PER_TURN)]
+            spent[field] += seconds(lambda: read_pages(getattr(directory, field), cursors))
+    return {field: total / (TURNS * PAGES_PER_TURN) * 1e6 for field, total in spent.items()}
+
+
 if __name__ == "__main__":
-    steps = {step.__name__: step for step in (fill, restart, migrate)}
+    steps = {step.__name__: step for step in (fill, restart, migrate, fill_sorted, page)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("step", choices=steps)
     parser.add_argument("data")
