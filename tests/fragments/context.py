@@ -19,6 +19,7 @@ class Shop(Replicated):
     nightly: Lock
     boss: Election
     tags: Set[str]
+    users: Dict[str, raft_engine.Json]
     a: int
     b: int
     sold: int = 0
