@@ -65,6 +65,10 @@ impl Group {
         self.group.snapshot_submit(tag, duration(timeout)?).map_err(error::refused)
     }
 
+    fn report_problem(&self, problem: Option<String>) {
+        self.group.report_problem(problem);
+    }
+
     /// Writes a backup, and returns the group's revision as of that backup.
     fn backup(&self, py: Python<'_>, path: PathBuf, timeout: Option<f64>) -> PyResult<u64> {
         let timeout = duration(timeout)?;

@@ -172,18 +172,15 @@ fn record_line(record: &HistoryRecord, decode: Decoding) -> String {
         text += "[not known to be committed] ";
     }
 
-    let shown_bytes = &record.data[..record.data.len().min(MAX_COMMAND_CHARS + 1)];
-    let command = decoded(record, decode).map_or_else(|| shown_bytes.escape_ascii().to_string(), plain);
-    text.extend(command.chars().take(MAX_COMMAND_CHARS));
-    if command.chars().nth(MAX_COMMAND_CHARS).is_some() {
-        let _ = write!(text, "... ({} bytes)", record.data.len());
-    }
-
+    text += &start_of(&record.data, decoded(record, decode));
     match &record.evaluated {
         Some((CommandOutcome::Rejected(code), reason)) => {
-            _ = write!(text, " => rejected ({code}): {}", start_of(reason))
+            _ = write!(text, " => rejected ({code}): {}", start_of(reason, None))
         }
-        Some((_, result)) if !result.is_empty() => _ = write!(text, " => {}", start_of(result)),
+        Some((_, result)) if !result.is_empty() => {
+            let value = matches!(decode, Decoding::Python).then(|| python_value(result)).flatten();
+            _ = write!(text, " => {}", start_of(result, value.map(|value| value.to_string())));
+        }
         _ => {}
     }
 
@@ -191,10 +188,13 @@ fn record_line(record: &HistoryRecord, decode: Decoding) -> String {
     line(&record.revision.to_string(), known_time(record).as_deref().unwrap_or("-"), &client, &text)
 }
 
-/// Escapes and shortens a result.
-fn start_of(result: &[u8]) -> String {
-    let rest = if result.len() > MAX_COMMAND_CHARS { format!("... ({} bytes)", result.len()) } else { String::new() };
-    format!("{}{rest}", result[..result.len().min(MAX_COMMAND_CHARS)].escape_ascii())
+/// Escapes and shortens a command or a result.
+fn start_of(data: &[u8], decoded: Option<String>) -> String {
+    let text = decoded.map_or_else(|| data[..data.len().min(MAX_COMMAND_CHARS + 1)].escape_ascii().to_string(), plain);
+    match text.char_indices().nth(MAX_COMMAND_CHARS) {
+        Some((end, _)) => format!("{}... ({} bytes)", &text[..end], data.len()),
+        None => text,
+    }
 }
 
 fn record_json(record: &HistoryRecord, decode: Decoding) -> Value {
@@ -235,12 +235,16 @@ fn decoded(record: &HistoryRecord, decode: Decoding) -> Option<String> {
 
 /// Formats a command of a replicated Python object, which is a MessagePack array of a name, a version, arguments and
 /// optionally their names and types.
-fn python_call(mut data: &[u8]) -> Option<String> {
-    let envelope = rmpv::decode::read_value_with_max_depth(&mut data, MAX_DEPTH).ok().filter(|_| data.is_empty())?;
+fn python_call(data: &[u8]) -> Option<String> {
+    let envelope = python_value(data)?;
     let [name, _version, arguments, ..] = &envelope.as_array()?[..] else { return None };
     if let Some(own) = name.as_str().filter(|name| name.starts_with('.')) {
         return Some(format!("{own}(...)")); // The package's own commands have long arguments.
     }
     let arguments: Vec<_> = arguments.as_array()?.iter().map(ToString::to_string).collect();
     Some(format!("{}({})", name.as_str()?, arguments.join(", ")))
+}
+
+fn python_value(mut data: &[u8]) -> Option<rmpv::Value> {
+    rmpv::decode::read_value_with_max_depth(&mut data, MAX_DEPTH).ok().filter(|_| data.is_empty())
 }

@@ -38,7 +38,7 @@ fn pending(
         None if asked.answer().is_some() => format!("{}, which is not running the group", asked.name()),
         None => format!("{}, which is not responding", asked.name()),
         Some(Some(known)) if known <= current => format!("{}, which is running older software", asked.name()),
-        Some(_) => format!("{}, which has a `version_limit`", asked.name()),
+        Some(_) => format!("{}, which has a `version_limit` or a pending migration", asked.name()),
     };
     let held_by = members().filter(holds).filter_map(|asked| Some(asked.id()?.0)).collect();
     Some(Pending { next, held_by, causes: Vec::from_iter(members().filter(holds).map(cause)).join(", and for ") })

@@ -118,9 +118,11 @@ class Keeper:
             self._node.server.set(settings)
 
     def _report(self, fit: Fit) -> None:
-        if fit.problem is not None and fit.problem != self._reported:
-            logger.error("%s", fit.problem)
-        self._reported = fit.problem
+        if fit.problem != self._reported:
+            self._reported = fit.problem
+            self._node._native.report_problem(fit.problem)
+            if fit.problem is not None:
+                logger.error("%s", fit.problem)
 
     def _propose(self, name: str, *values: object, timeout: float | None = _STEP_SECONDS) -> None:
         self._session.propose(encode_call(name, FIRST_VERSION, encode(values), []), timeout)

@@ -7,9 +7,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_proto::apply::{Completion, Outcome, Unknown};
+use raft_proto::apply::{Completion, Outcome, Report, Unknown};
 use raft_proto::client::WAIT_GRACE;
-use raft_proto::endpoint::{Consistency, GroupStatus, Request};
+use raft_proto::endpoint::{Consistency, Event, GroupStatus, Request};
 use raft_proto::types::{
     ClusterId, CommandsBuilder, ConsistencyCheck, GroupId, GroupTime, Index, MemberChange, Revision, ServerId,
     SessionKey, Term, Time,
@@ -194,6 +194,12 @@ impl Group {
     /// Returns the ID of the local server.
     pub fn server_id(&self) -> ServerId {
         lock(&self.shared.status).engine.id
+    }
+
+    /// Sets the problem that `raftctl status` shows for the application on this server.
+    #[doc(hidden)]
+    pub fn report_problem(&self, problem: Option<String>) {
+        self.shared.inbox.report(Input::Event(Event::Report { group: self.id(), report: Report::Problem(problem) }));
     }
 
     pub(super) fn cluster(&self) -> ClusterId {

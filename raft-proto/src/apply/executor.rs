@@ -134,6 +134,9 @@ pub enum Report {
     /// The entries for the first proposals of [`Work::Evaluate`], and a description of any failure. There are none if
     /// the state machine has stopped.
     Evaluated { entries: Vec<NewEntry>, failure: Option<String> },
+    /// The application has a problem that an operator has to solve, or no longer has one. This does not come from the
+    /// executor, and does not affect the group.
+    Problem(Option<String>),
     /// The response to [`Work::Ping`].
     Pong,
     /// The state machine has spent this long on a part of a batch, and has not finished the batch yet.

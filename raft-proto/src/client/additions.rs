@@ -47,6 +47,7 @@ fn visit_view(view: &mut View, fields: &mut impl Fields) {
 fn visit_answer(answer: &mut OperatorAnswer, fields: &mut impl Fields) {
     if let OperatorAnswer::GroupStatus(status) = answer {
         fields.field("awaits_init", &mut status.awaits_init);
+        fields.field("application_problem", &mut status.application_problem);
         fields.field("may_have_old_holders", &mut status.may_have_old_holders);
         fields.field("automatic_checks", &mut status.automatic_checks);
     }

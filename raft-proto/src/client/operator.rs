@@ -246,6 +246,7 @@ impl OperatorAnswer {
                     &mut status.damage,
                     &mut status.wall_time_fault,
                     &mut status.outdated,
+                    &mut status.application_problem,
                 ];
                 texts.into_iter().flatten().collect()
             }

@@ -192,6 +192,8 @@ pub(super) struct GroupState {
     /// The existing data from which this server wants the group to start (`bootstrap/adoption.rs`).
     pub(super) offer: Option<FirstState>,
     pub(super) outdated: Option<Outdated>,
+    /// See [`GroupStatus::application_problem`](crate::types::GroupStatus::application_problem).
+    pub(super) problem: Option<String>,
     pub(super) machine: Machine,
     pub(super) contact: LeaderContact,
     pub(super) requests: Requests,
@@ -213,6 +215,7 @@ impl GroupState {
             left_out: None,
             offer: None,
             outdated: None,
+            problem: None,
             machine: Machine { versions, evaluates, ..Machine::default() },
             contact: LeaderContact::default(),
             requests: Requests::default(),

@@ -83,6 +83,7 @@ impl Endpoint {
             lineage: Some(bootstrapped.lineage),
             may_have_old_holders: Some(bootstrapped.may_have_old_holders),
             awaits_init: false,
+            application_problem: common.problem.clone(),
         };
         if let Some(cause) = common.life.cause() {
             status.stop(&cause.to_string());

@@ -125,6 +125,10 @@ pub struct GroupStatus {
     #[serde(skip)]
     #[doc(hidden)]
     pub awaits_init: bool,
+    /// Why the application cannot use the group's state although the group runs, such as a failed migration.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub application_problem: Option<String>,
     /// Whether consistency checks run automatically, or `None` if this server has not timed a digest yet.
     #[serde(skip)]
     pub automatic_checks: Option<AutomaticChecks>,

@@ -30,6 +30,7 @@ pub(super) fn findings(survey: &Survey) -> Vec<Finding> {
     findings.extend(split(survey));
     findings.extend(wall_time(survey));
     findings.extend(paused_timers(survey));
+    findings.extend(application(survey));
     findings
 }
 
@@ -326,13 +327,24 @@ fn wall_time(survey: &Survey) -> Option<Finding> {
     )
 }
 
+fn application(survey: &Survey) -> Option<Finding> {
+    let problems = Vec::from_iter(
+        survey.answers().filter_map(|(asked, answer)| Some((asked, answer.active()?.application_problem.as_ref()?))),
+    );
+    let names = list(problems.iter().map(|(asked, _)| asked.name()));
+    let finding = Finding::degraded("release", format!("the release on {names} cannot use group {}", survey.group))
+        .evidence(BTreeSet::from_iter(problems.iter().map(|(_, problem)| (*problem).clone())))
+        .step("Deploy a corrected release there, or the one that works with this data. No data has been lost.");
+    (!problems.is_empty()).then_some(finding)
+}
+
 fn paused_timers(survey: &Survey) -> Option<Finding> {
     let group = survey.group.to_string();
     let settings = survey.answers().filter_map(|(asked, answer)| Some((asked, answer.setting("paused_timers")?)));
     let paused = Vec::from_iter(settings.filter(|(_, ids)| ids.split(',').any(|id| id == group)));
     let names = list(paused.iter().map(|(asked, _)| asked.name()));
     let mut finding = Finding::degraded("timers-paused", format!("the timers of group {group} are paused on {names}"))
-        .evidence(["its locks and leases do not expire meanwhile".into()])
+        .evidence(["its coordination locks and leases do not expire meanwhile".into()])
         .step("Cancel any timer that must not fire, or that has crashed the process.");
 
     for (asked, ids) in &paused {

@@ -34,6 +34,7 @@ fn an_added_field_follows_the_reply_under_its_name() {
     assert_eq!(
         frame,
         with_additions(&[
+            ("application_problem", vec![vec![0]]),
             ("automatic_checks", vec![vec![0]]),
             ("awaits_init", vec![vec![0]]),
             ("may_have_old_holders", vec![vec![1, 1]])

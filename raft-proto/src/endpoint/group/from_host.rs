@@ -281,6 +281,7 @@ impl Group {
                     cx.end(vec![request_id], outcome);
                 }
             }
+            Report::Problem(problem) => cx.common.problem = problem,
             Report::Began(beginning) => cx.common.machine.beginning = beginning,
             Report::Waiting(until) => cx.wait_until(until),
             Report::Answered(_) | Report::Checked { .. } | Report::SessionsEvicted { .. } => {
