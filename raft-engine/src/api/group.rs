@@ -297,7 +297,7 @@ impl Group {
         let charge = key.map(|_| self.shared.charge_sessions(&self.cell, cost_bytes)).transpose()?;
 
         let add = |entries: &mut Vec<OpenEntry>| {
-            OpenEntry::add(entries, (count, packed_bytes), key, proposals);
+            OpenEntry::add(entries, (count, packed_bytes), (key, self.cell.evaluates), proposals);
             let responders = &mut entries.last_mut().expect("the batch is not empty").responders;
             responders.charges.extend(charge);
             added(responders);

@@ -179,10 +179,14 @@ impl OpenEntry {
     pub(crate) fn add<'a>(
         entries: &mut Vec<Self>,
         (mut more, mut more_bytes): (usize, usize),
-        key: Option<&SessionKey>,
+        (key, evaluates): (Option<&SessionKey>, bool),
         proposals: impl Iterator<Item = Proposal<'a>>,
     ) {
-        let max_commands = if key.is_some() { MAX_SESSION_COMMANDS } else { u64::MAX };
+        let max_commands = match key {
+            Some(_) if evaluates => CommandsBuilder::MAX_EVALUATED as u64,
+            Some(_) => MAX_SESSION_COMMANDS,
+            None => u64::MAX,
+        };
         for proposal in proposals {
             let bytes = CommandsBuilder::cost_bytes(key, proposal.data);
             let fits = |last: &Self| last.commands.has_capacity(bytes) && (last.responders.len() as u64) < max_commands;
@@ -223,7 +227,7 @@ mod tests {
         let data = vec![7; lengths.iter().copied().max().unwrap_or(0)];
         let proposals = (tag..).zip(lengths).map(|(tag, &length)| Proposal::new(tag, &data[..length]));
         let more_bytes = proposals.clone().map(|proposal| CommandsBuilder::cost_bytes(None, proposal.data)).sum();
-        OpenEntry::add(entries, (lengths.len(), more_bytes), None, proposals);
+        OpenEntry::add(entries, (lengths.len(), more_bytes), (None, false), proposals);
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub(crate) struct GroupCell {
     pub(crate) id: GroupId,
     /// Whether the group is in poll mode.
     pub(crate) is_polled: bool,
+    /// Whether the state machine implements `evaluate`.
+    pub(crate) evaluates: bool,
     status: Mutex<Option<Arc<GroupStatus>>>,
     /// Notified when the group is bootstrapped, and when the term or the leader changes.
     leadership_changed: Condvar,
@@ -43,10 +45,11 @@ pub(crate) struct GroupCell {
 }
 
 impl GroupCell {
-    pub(crate) fn new(id: GroupId, is_polled: bool, queue_bytes: usize) -> Self {
+    pub(crate) fn new(id: GroupId, is_polled: bool, evaluates: bool, queue_bytes: usize) -> Self {
         Self {
             id,
             is_polled,
+            evaluates,
             status: Mutex::new(None),
             leadership_changed: Condvar::new(),
             applied: AtomicU64::new(0),

@@ -437,7 +437,8 @@ impl EventLoop {
 
         // Read the limit under this lock so that the new cell cannot miss a concurrent change.
         let mut groups = lock(&self.shared.groups);
-        let cell = Arc::new(GroupCell::new(group, matches!(host, Host::Polls(_)), self.shared.inbox.limit_bytes()));
+        let is_polled = matches!(host, Host::Polls(_));
+        let cell = Arc::new(GroupCell::new(group, is_polled, state.evaluates, self.shared.inbox.limit_bytes()));
         groups.insert(group, cell.clone());
         drop(groups);
 

@@ -46,10 +46,14 @@ impl Scene {
 
     /// Creates a client whose only contact has led to this member.
     fn through(contact: &str, server: u64) -> Self {
+        Self::greeted(contact, welcome(server, Some(view())))
+    }
+
+    fn greeted(contact: &str, greeting: Bytes) -> Self {
         let options = Options { cluster: cluster(), group: GROUP, name: None, contacts: vec![contact.into()] };
         let (client, connection) = (Client::new(options, 1), ConnectionId(0));
         let mut scene = Self { client, now: Time(0), connection, address: String::new(), is_retry: false };
-        scene.greet(welcome(server, Some(view())));
+        scene.greet(greeting);
         scene
     }
 
@@ -538,11 +542,13 @@ fn a_client_does_not_send_more_commands_than_can_finish_in_time() {
 
 #[test]
 fn a_client_expedites_a_connection_that_it_opens_for_an_urgent_command() {
-    for (is_urgent, expected) in [(false, None), (true, Some(Request::Expedite))] {
-        let (mut scene, options) = (Scene::new(), crate::client::CommandOptions { min_version: 0, is_urgent });
+    for (version, is_urgent, expected) in [(3, false, None), (2, true, None), (3, true, Some(Request::Expedite))] {
+        let greeting = frame(&Greeting::Welcome { version, server: ServerId(1), view: Some(view()) });
+        let mut scene = Scene::greeted("a:1", greeting);
+        let options = crate::client::CommandOptions { min_version: 0, is_urgent };
         scene.client.propose(Tag::Submitted(1), Bytes::new(), options, scene.now + Duration::from_secs(2));
-        let requests = scene.after(0).into_iter().map(|call| call.request);
-        assert!(requests.eq(expected.into_iter().chain([Request::Session(None)])));
+        let requests = Vec::from_iter(scene.after(0).into_iter().map(|call| call.request));
+        assert_eq!(requests, Vec::from_iter(expected.into_iter().chain([Request::Session(None)])));
     }
 }
 

@@ -11,7 +11,7 @@ use crate::types::{ClientName, Consistency, NotApplied, ServerId, SessionId, Sub
 const SESSION: SessionId = SessionId(9);
 
 /// Returns each kind of client request with its name and encoding.
-pub(crate) fn requests() -> [(&'static str, Request, &'static str); 6] {
+pub(crate) fn requests() -> [(&'static str, Request, &'static str); 5] {
     let (consistency, data) = (Consistency::AtLeast(5), Bytes::from_static(b"x"));
     [
         ("session", Request::Session(Some(SESSION)), "00000000 01 0900000000000000"),
@@ -32,7 +32,6 @@ pub(crate) fn requests() -> [(&'static str, Request, &'static str); 6] {
             "02000000 02000000 0500000000000000 0300000000000000 0400000000000000 01 0100000000000000 78",
         ),
         ("cancel", Request::Cancel, "03000000"),
-        ("expedite", Request::Expedite, "06000000"),
         ("close session", Request::CloseSession(SessionId(9)), "04000000 0900000000000000"),
     ]
 }
@@ -88,6 +87,7 @@ fn the_frames_between_client_and_member_are_pinned() {
     for (_, request, digits) in requests() {
         assert_frame(&frame(&Call { id: 4, request }), &format!("0400000000000000 {digits}"));
     }
+    assert_frame(&frame(&Call { id: 0, request: Request::Expedite }), "0000000000000000 06000000");
     for (_, end, digits) in ends() {
         assert_frame(&frame(&Reply::Answer { id: 4, end }), &format!("00000000 0400000000000000 {digits}"));
     }

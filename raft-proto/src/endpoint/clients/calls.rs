@@ -428,6 +428,12 @@ impl Endpoint {
     fn propose_commands(&mut self, now: Time, group: GroupId, commands: Vec<CommandCall>, candidates: Vec<Candidate>) {
         let mut entries: Vec<(CommandsBuilder, VecDeque<Caller>, bool)> = Vec::new();
         let max_bytes = self.shared.settings.uncommitted_bytes;
+        let mut max_commands = usize::MAX;
+        self.with_group(now, group, |_, cx| {
+            if cx.common.machine.evaluates {
+                max_commands = CommandsBuilder::MAX_EVALUATED;
+            }
+        });
         let mut left_bytes: usize =
             candidates.iter().map(|it| CommandsBuilder::cost_bytes(Some(&SessionKey::PLACEHOLDER), &it.data)).sum();
         for ((caller, key, deadline), Candidate { data, refusal, .. }) in commands.into_iter().zip(candidates) {
@@ -453,9 +459,11 @@ impl Endpoint {
                 (client.last_proposed, is_urgent) = (key.sequence, client.is_expedited);
             }
 
-            let fits =
-                |builder: &CommandsBuilder| builder.has_capacity(bytes) && builder.payload_bytes() + bytes <= max_bytes;
-            if entries.last().is_none_or(|(builder, _, has_urgent)| !fits(builder) || *has_urgent != is_urgent) {
+            let fits = |(builder, callers, has_urgent): &(CommandsBuilder, VecDeque<Caller>, bool)| {
+                let has_space = builder.has_capacity(bytes) && builder.payload_bytes() + bytes <= max_bytes;
+                has_space && callers.len() < max_commands && *has_urgent == is_urgent
+            };
+            if !entries.last().is_some_and(fits) {
                 let mut builder = CommandsBuilder::default();
                 builder.reserve(0, (bytes + left_bytes).min(CommandsBuilder::MAX_BYTES));
                 entries.push((builder, VecDeque::new(), is_urgent));
@@ -469,8 +477,9 @@ impl Endpoint {
             (self.clients.begin(Pending::Entry(callers)), NewEntry { is_urgent, ..NewEntry::commands(builder) })
         };
         let entries: Vec<_> = entries.into_iter().map(entry).collect();
-        if entries.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>() > max_bytes {
-            // An idle leader would accept all of them at once, whatever their size.
+        let has_urgent = entries.iter().any(|(_, entry)| entry.is_urgent);
+        if has_urgent || entries.iter().map(|(_, entry)| entry.cost_bytes()).sum::<usize>() > max_bytes {
+            // They would be rejected together, and an idle leader would accept all of them, whatever their size.
             entries.into_iter().for_each(|entry| self.propose(now, group, vec![entry], None));
         } else if !entries.is_empty() {
             self.propose(now, group, entries, None);

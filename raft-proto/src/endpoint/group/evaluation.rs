@@ -38,6 +38,12 @@ enum Lane {
     Ordinary,
 }
 
+impl Lane {
+    fn of(entry: &NewEntry) -> Self {
+        if entry.is_urgent { Self::Urgent } else { Self::Ordinary }
+    }
+}
+
 /// The evaluation that the executor has been asked for.
 #[derive(Clone, Copy, Debug)]
 struct Running {
@@ -60,7 +66,8 @@ pub(crate) struct Evaluation {
     lanes: [VecDeque<(Proposer, NewEntry)>; 2],
     /// The term in which the queue was filled.
     term: Term,
-    bytes: usize,
+    /// The size of each lane.
+    bytes: [usize; 2],
     /// The number of requests in the queue.
     pub(super) requests: u64,
     running: Option<Running>,
@@ -79,28 +86,36 @@ fn leads_in(cx: &Context<'_>, term: Term) -> bool {
     cx.common.raft().is_some_and(|raft| raft.is_leader() && raft.hard_state().term == term)
 }
 
+/// Whether these proposals may overtake all others.
+pub(super) fn are_urgent(cx: &Context<'_>, entries: &[(RequestId, NewEntry)]) -> bool {
+    entries.iter().all(|(_, entry)| entry.is_urgent) && cx.common.raft().is_some_and(Raft::evaluates)
+}
+
 fn is_transferring(cx: &Context<'_>) -> bool {
     cx.common.raft().is_some_and(|raft| raft.transferring_to().is_some())
 }
 
 impl Evaluation {
-    /// Whether the queue has room for `bytes` more. An empty queue accepts any size.
-    pub(crate) fn has_room(&self, cx: &Context<'_>, bytes: usize) -> bool {
-        self.is_empty() || self.bytes + bytes <= cx.settings.uncommitted_bytes
+    /// Whether the lane of `entry` has room for `bytes` more. An empty lane accepts any size.
+    pub(crate) fn has_room(&self, cx: &Context<'_>, entry: &NewEntry, bytes: usize) -> bool {
+        let queued = self.bytes[Lane::of(entry) as usize];
+        queued == 0 || queued + bytes <= cx.settings.uncommitted_bytes
     }
 
     /// Queues a proposal. The caller has [given up](Self::obstacle) the queue of an earlier term.
     pub(crate) fn push(&mut self, cx: &Context<'_>, proposer: Proposer, entry: NewEntry) {
         self.term = cx.common.raft().map_or(0, |raft| raft.hard_state().term);
-        (self.bytes, self.requests) = (self.bytes + entry.cost_bytes(), self.requests + u64::from(entry.count));
-        let lane = if entry.is_urgent { Lane::Urgent } else { Lane::Ordinary };
+        let lane = Lane::of(&entry);
+        self.bytes[lane as usize] += entry.cost_bytes();
+        self.requests += u64::from(entry.count);
         self.lanes[lane as usize].push_back((proposer, entry));
     }
 
     /// Queues the application's proposals, or rejects all of them.
     pub(crate) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(RequestId, NewEntry)>) {
         let bytes = entries.iter().map(|(_, entry)| entry.cost_bytes()).sum();
-        let is_full = (!self.has_room(cx, bytes)).then_some(NotApplied::Overloaded);
+        let has_room = entries.iter().all(|(_, entry)| self.has_room(cx, entry, bytes));
+        let is_full = (!has_room).then_some(NotApplied::Overloaded);
         match cx.check_open().err().or(cx.lacks_capacity()).or(is_full) {
             Some(refusal) => cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), refusal),
             None => entries.into_iter().for_each(|(id, entry)| self.push(cx, Proposer::Local(id), entry)),
@@ -135,7 +150,7 @@ impl Evaluation {
     /// Rejects every proposal in the queue.
     pub(crate) fn give_up(&mut self, cx: &mut Context<'_>, reason: NotApplied) {
         self.running.iter_mut().for_each(|running| running.is_wanted = false);
-        (self.bytes, self.requests) = (0, 0);
+        (self.bytes, self.requests) = ([0; 2], 0);
 
         let answer = ForwardAnswer::Refused(match reason {
             NotApplied::Transferring => ForwardRefusal::Transferring,
@@ -277,7 +292,8 @@ impl Evaluation {
     /// Removes the first proposal of a lane, which has been appended at `position`.
     fn pop(&mut self, cx: &mut Context<'_>, lane: Lane, position: Position, appended: &mut Appended) {
         let (proposer, entry) = self.lanes[lane as usize].pop_front().expect("every appended entry has a proposal");
-        (self.bytes, self.requests) = (self.bytes - entry.cost_bytes(), self.requests - u64::from(entry.count));
+        self.bytes[lane as usize] -= entry.cost_bytes();
+        self.requests -= u64::from(entry.count);
         match proposer {
             Proposer::Local(request_id) => appended.push((position, request_id)),
             Proposer::Follower(id, request) => {

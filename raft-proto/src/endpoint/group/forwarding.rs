@@ -9,7 +9,7 @@
 //! the leader accepts a forward only if it accepted the predecessor. A rejection therefore applies to all later
 //! proposals too, and the follower starts again from the first of them. A forward that is lost with its route cannot
 //! arrive late, because a leader accepts it only in the same term, and closes a server's old connection before
-//! accepting a new one.
+//! accepting a new one. Urgent proposals are exempt from this order: they have no predecessor, and are not one.
 //!
 //! When the leader has appended a proposal, it responds with the log position. From then on, the proposal waits for its
 //! entry like any other (`proposals.rs`).
@@ -48,6 +48,7 @@ struct Forward {
     bytes: usize,
     /// The number of commands and session requests in the proposals.
     requests: u64,
+    is_urgent: bool,
 }
 
 /// The requests that a group forwards to its leader.
@@ -113,9 +114,10 @@ impl Forwarding {
     /// Queues proposals for the leader.
     pub(crate) fn propose(&mut self, cx: &mut Context<'_>, entries: Vec<(RequestId, NewEntry)>) {
         let bytes: usize = entries.iter().map(|(_, entry)| entry.cost_bytes()).sum();
+        let limit = cx.settings.forward_bytes.saturating_mul(1 + usize::from(evaluation::are_urgent(cx, &entries)));
         let refusal = if self.follow_route(cx).is_none() {
             NotApplied::NotLeader { leader: cx.common.leader() }
-        } else if self.bytes > 0 && self.bytes + bytes > cx.settings.forward_bytes {
+        } else if self.bytes > 0 && self.bytes + bytes > limit {
             NotApplied::Overloaded
         } else {
             self.bytes += bytes;
@@ -205,14 +207,15 @@ impl Forwarding {
 
             let request = next_request(cx);
             let requests = proposals.iter().map(|entry| u64::from(entry.count)).sum();
-            let previous = self.proposals.iter().rfind(|(_, forward)| !forward.request_ids.is_empty());
-            let previous = previous.map(|(&number, _)| ForwardId { number, ..request });
+            let is_urgent = proposals.iter().any(|entry| entry.is_urgent);
+            let previous = self.proposals.iter().rfind(|(_, it)| !it.request_ids.is_empty() && !it.is_urgent);
+            let previous = previous.filter(|_| !is_urgent).map(|(&number, _)| ForwardId { number, ..request });
             let message = PeerMessage::Forward { request, previous, term: route.term, proposals };
 
             let may_forward = cx.peers.may_forward(route.outgoing, cx.common.id, bytes);
             if may_forward && cx.send_on(route.outgoing, &message) {
                 cx.peers.forwarded(route.outgoing, bytes);
-                self.proposals.insert(request.number, Forward { request_ids, bytes, requests });
+                self.proposals.insert(request.number, Forward { request_ids, bytes, requests, is_urgent });
                 self.requests += requests;
             } else if !may_forward || cx.peers.pending_on(route.outgoing) > 0 {
                 // These proposals and all later ones wait until the connection has capacity.
@@ -251,7 +254,7 @@ impl Forwarding {
         answer: ForwardAnswer,
     ) -> Option<Taken> {
         let route = self.route_of(cx, connection, request)?;
-        let Forward { request_ids, bytes, requests } = self.proposals.remove(&request.number)?;
+        let Forward { request_ids, bytes, requests, is_urgent } = self.proposals.remove(&request.number)?;
         (self.bytes, self.requests) = (self.bytes - bytes, self.requests - requests);
         cx.peers.answered(route.outgoing, bytes);
 
@@ -262,7 +265,9 @@ impl Forwarding {
                 cx.counts.forwards.refused += count;
                 cx.refuse(request_ids, refusal.into());
                 let reason = if refusal == ForwardRefusal::TooLarge { NotApplied::Overloaded } else { refusal.into() };
-                self.refuse_later(cx, request, reason);
+                if !is_urgent {
+                    self.refuse_later(cx, request, reason);
+                }
                 None
             }
             ForwardAnswer::Taken(first) if first.term == route.term && first.index.checked_add(count).is_some() => {
@@ -282,6 +287,7 @@ impl Forwarding {
         let later = self
             .proposals
             .range_mut(refused.number..)
+            .filter(|(_, forward)| !forward.is_urgent)
             .flat_map(|(_, forward)| std::mem::take(&mut forward.request_ids));
         let later: Vec<_> = later.collect();
         cx.counts.forwards.refused += later.len() as u64;
@@ -354,7 +360,7 @@ impl Forwarding {
 
     // ---- on a leader ----
 
-    /// Handles proposals from a follower, whose `previous` forward must have been accepted. The response is sent
+    /// Handles proposals from a follower, which must directly follow its `previous` forward. The response is sent
     /// before the entries.
     pub(crate) fn on_forward(
         &mut self,
@@ -365,17 +371,14 @@ impl Forwarding {
         evaluation: &mut Evaluation,
     ) {
         let Some(raft) = cx.common.raft() else { return };
-        // An urgent forward can be answered before its predecessor, which the next one then names again.
-        let was_taken = |previous: ForwardId| {
-            self.taken.get(&from).is_some_and(|last| last.incarnation == previous.incarnation && previous <= *last)
-        };
-        let is_next = previous.is_none_or(was_taken);
+        let is_next = previous.is_none_or(|previous| self.taken.get(&from) == Some(&previous));
+        let is_urgent = proposals.iter().any(|entry| entry.is_urgent);
         let answer = if let Some(refusal) = check(cx, raft, (from, term), is_next, &proposals) {
             Some(ForwardAnswer::Refused(refusal))
         } else if !evaluation::is_in_use(cx) {
             let Some(answer) = append(cx, (from, term), proposals) else { return };
             Some(answer)
-        } else if matches!(&proposals[..], [entry] if evaluation.has_room(cx, entry.cost_bytes())) {
+        } else if matches!(&proposals[..], [entry] if evaluation.has_room(cx, entry, entry.cost_bytes())) {
             evaluation.push(cx, Proposer::Follower(from, request), proposals.remove(0));
             None
         } else {
@@ -383,7 +386,10 @@ impl Forwarding {
             Some(ForwardAnswer::Refused(ForwardRefusal::Overloaded))
         };
 
-        if !matches!(answer, Some(ForwardAnswer::Refused(_))) && self.taken.insert(from, request).is_none() {
+        if !is_urgent
+            && !matches!(answer, Some(ForwardAnswer::Refused(_)))
+            && self.taken.insert(from, request).is_none()
+        {
             self.taken.retain(|id, _| *id == from || cx.peers.peer(*id).is_some());
         }
         if let Some(answer) = answer {

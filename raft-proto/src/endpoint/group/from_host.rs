@@ -59,10 +59,11 @@ impl Group {
         self.propose_in_order(cx, entries);
     }
 
-    /// Starts the first attempt for `entries`, unless earlier entries are waiting for a retry.
+    /// Starts the first attempt for `entries`, unless they have to follow earlier ones that await a retry.
     fn propose_in_order(&mut self, cx: &mut Context<'_>, entries: Vec<(RequestId, NewEntry)>) {
         self.end_lost_attempts(cx);
-        let Some(refusal) = cx.common.requests.refusal() else { return self.propose(cx, entries) };
+        let refusal = cx.common.requests.refusal().filter(|_| !super::evaluation::are_urgent(cx, &entries));
+        let Some(refusal) = refusal else { return self.propose(cx, entries) };
         // The new entries queue behind the earlier ones, or fail if they cannot be retried.
         let refusal = if refusal.is_transient(cx.settings.forwarding) { refusal } else { NotApplied::Overloaded };
         cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), cx.stall_reason().unwrap_or(refusal));

@@ -181,18 +181,31 @@ fn an_urgent_command_overtakes_the_backlog() {
     for id in [1, 2] {
         let mut cluster = Cluster::evaluating();
         cluster.slow_down(1, |delays| delays.evaluate_ms = 100);
-        let mut tags = Vec::from_iter((0..40).map(|_| cluster.add(id)));
-        cluster.advance(50);
+        let mut tags = Vec::from_iter((0..40).map(|_| (cluster.add(id), cluster.advance(1)).0));
         let overtaking = cluster.propose_entry(id, urgent());
-        cluster.advance(250);
-        let [number] = &cluster.results(id, overtaking)[..] else { panic!("there was one command") };
-        assert!(number.parse::<u32>().unwrap() < 40);
+        cluster.advance(1_000);
 
-        // The predecessor of this forward is older than the last one that the leader has accepted.
         tags.push(cluster.add(id));
         cluster.advance(10_000);
+        assert!(cluster.results(id, overtaking)[0].parse::<u32>().unwrap() < 20);
         assert!(tags.iter().map(|&tag| cluster.results(id, tag)[0].parse::<u32>().unwrap()).is_sorted());
         assert_eq!(cluster.endpoint(id).shared.counts.forwards.refused, 0);
+    }
+}
+
+#[test]
+fn an_urgent_command_is_accepted_while_others_are_rejected() {
+    for id in [1, 2] {
+        let mut cluster = Cluster::evaluating();
+        cluster.slow_down(1, |delays| delays.evaluate_ms = 100);
+        cluster.server(1).endpoint.shared.settings.uncommitted_bytes = 4096;
+        let mut tags = Vec::from_iter((0..300).map(|_| cluster.add(id)));
+        let overtaking = cluster.propose_entry(id, urgent());
+        tags.push(cluster.add(id));
+        cluster.advance(100_000);
+
+        assert!(cluster.results(id, overtaking)[0].parse::<u32>().unwrap() < 50);
+        assert!(tags.iter().map(|&tag| cluster.results(id, tag)[0].parse::<u32>().unwrap()).is_sorted());
     }
 }
 

@@ -35,6 +35,9 @@ impl CommandsBuilder {
     /// placed in a separate entry.
     pub const MAX_BYTES: usize = 96 << 10;
 
+    /// Maximum number of session commands in an entry that will be evaluated. An urgent command waits for whole entries.
+    pub const MAX_EVALUATED: usize = 64;
+
     /// Returns the number of bytes that a command adds to an entry.
     pub fn cost_bytes(key: Option<&SessionKey>, command: &[u8]) -> usize {
         let key_bytes = if key.is_some() { SessionKey::BYTES } else { 0 };
