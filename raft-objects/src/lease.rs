@@ -133,7 +133,7 @@ impl Draft {
     pub fn renew(&mut self, renewal: &Renewal, stamp: Stamp) -> Vec<u8> {
         let mut ended = Vec::new();
         for &token in &renewal.0 {
-            match self.state().lease(token).filter(|_| token != 0) {
+            match self.state().lease(token).filter(|lease| token != 0 && lease.ttl > 0) {
                 Some(lease) => {
                     let until = stamp.log_time.saturating_add(lease.ttl);
                     self.put_lease(token, &Lease { renewed: stamp.revision, until, due: until, ..lease });
@@ -161,7 +161,8 @@ impl Draft {
 }
 
 /// The command that renews the leases with these tokens, and whose result lists those that it has not renewed. The
-/// lease 0, with which a recovered group waits for earlier holders, cannot be renewed.
+/// lease 0, with which a recovered group waits for earlier holders, cannot be renewed, nor can one that a recovery
+/// has revoked by setting its TTL to 0.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Renewal(pub Vec<u64>);
 

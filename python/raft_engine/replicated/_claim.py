@@ -90,16 +90,18 @@ class Claim[Item](Held):
         self._holdings.claims.pop(self.token, None)
         if self._is_finished:
             return True
-        was_held = self.is_held()
-        if error is not None:
-            self._holdings.holder.forget(self.token)
-        has_lasted = await (
-            self._end_now(steps, "end_claim") if error is None else self._end_now(steps, "give_back", True)
-        )
-        return was_held if has_lasted is None else has_lasted
+        if error is None and self.is_held():
+            return await self._end_now(steps, "end_claim") is not False
+
+        # A block that has noticed a loss may have ended normally without doing its work.
+        self._holdings.holder.forget(self.token)
+        await self._end_now(steps, "give_back", True)
+        return False
 
     def _lost_error(self) -> LockLostError:
-        return LockLostError(f"a claim in {self._field} was lost: another consumer may have received its item")
+        return LockLostError(
+            f"a claim in {self._field} was lost or finished elsewhere: its item may be delivered again"
+        )
 
 
 async def get_item[Item](steps: Steps, queue: str, decode: Callable[[bytes], Item], timeout: float | None) -> Item:
@@ -112,10 +114,10 @@ async def get_item[Item](steps: Steps, queue: str, decode: Callable[[bytes], Ite
         except LockLostError:  # This process was suspended, and the item is back in the queue.
             continue
 
-        if not isinstance(steps, Blocking):
-            # A task could be canceled while it waited for this command, and the item would be lost.
+        try:
+            # A cancellation or Ctrl-C during a wait for this command would lose the item.
             claim._end_in_background("end_claim")
-            return claim.item
-        seconds = max(deadline.at_most(_GET_TTL), _PATIENCE_SECONDS)
-        if await claim._end_now(steps, "end_claim", timeout=seconds) is not False:
-            return claim.item
+        except BaseException:
+            claim._abandon()
+            raise
+        return claim.item

@@ -125,7 +125,7 @@ class MemoryCore(Core):
         self._lock = threading.RLock()
         self._advanced = 0  # How far this object's clock is ahead, in nanoseconds.
         self._ticker = Ticker(self._tick, self._now)
-        self.machine.time = self._now
+        self.machine.time, self.machine.has_own_clock = self._now, False
 
     def _now(self) -> GroupTime:
         return GroupTime(*(time + self._advanced for time in local_time()))
@@ -144,7 +144,7 @@ class MemoryCore(Core):
                 if self._advanced >= end or self._advanced + step > end + _MIN_STEP_NANOSECONDS:
                     break
                 self._advanced = min(self._advanced + step, end)
-                self._apply(tick := self._next(b"", is_tick=True), self.machine.tick(tick, has_own_clock=False))
+                self._apply(tick := self._next(b"", is_tick=True), self.machine.tick(tick))
 
             self._advanced = end
             self._ticker.set(None)

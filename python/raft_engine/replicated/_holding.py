@@ -7,10 +7,13 @@ of its TTL, so a holder learns that it has lost its lease before the group gives
 from __future__ import annotations
 
 import asyncio
+import atexit
 import concurrent.futures
 import contextlib
+import math
 import os
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -30,6 +33,8 @@ if TYPE_CHECKING:
 _STEP_SECONDS = 0.25
 # How long `close` waits for the commands that end leases.
 _CLOSING_SECONDS = 2.0
+# A process that takes a lock again and again would always beat those that wait for it, so it pauses regularly.
+_RUN_SECONDS, _PAUSE_SECONDS = 1.0, 0.1
 
 type _Future = concurrent.futures.Future[Any]
 
@@ -74,8 +79,24 @@ class Holdings:
         self.holder = _MemoryHolder() if connection is None else Holder(connection)
         self.claims: dict[int, Callable[[], None]] = {}
         self._endings: set[_Future] = set()
-        # At exit, this runs before the finalizer of the connection, which is older.
+        self._runs: dict[str, tuple[float, float]] = {}  # When each lock was first acquired, and last released.
         self.close = weakref.finalize(self, _close, self.holder, self._endings, os.getpid())
+        if connection is not None:
+            atexit.register(self.close)  # A child of `multiprocessing` does not run finalizers.
+
+    def pause_before(self, lock: str) -> float:
+        """Return how long to leave a lock to other processes before acquiring it."""
+        now = time.monotonic()
+        began, released = self._runs.get(lock, (now, -math.inf))
+        pause = max(released + _PAUSE_SECONDS - now, 0.0)
+        if pause and now - began < _RUN_SECONDS:
+            return 0.0
+        self._runs[lock] = now + pause, released
+        return pause
+
+    def released(self, lock: str) -> None:
+        """Note that a block has ended."""
+        self._runs[lock] = self._runs[lock][0], time.monotonic()
 
     def finished(self, tokens: list[int]) -> None:
         """Note that a command has finished these claims."""
@@ -115,7 +136,7 @@ class Held(ProcessLocal):
         self._field = field
         self._ttl = ttl
         self._timeout = timeout
-        self._owner, self._seconds = core.new_lease(ttl)
+        self._owner, self._seconds = 0, ttl
         self._process = 0  # The ID of the process that entered the block.
         self._used = threading.Lock()  # Acquired on first use and never released.
         self._guard: _Guard | None = None
@@ -171,6 +192,7 @@ class Held(ProcessLocal):
             raise RuntimeError(f"cannot reuse this context manager for {self._field}: create one for each block")
         self._core.scopes.refuse_wait(self._field)
         self._process, self._holdings, attempt = os.getpid(), self._core.holdings(), Attempt(patience)
+        self._owner, self._seconds = self._core.new_lease(self._ttl)  # Forked children must not share an owner.
 
         try:
             await self._acquire(steps, attempt)
@@ -199,12 +221,12 @@ class Held(ProcessLocal):
             return self._holdings.holder.forget(self.token)
         self._holdings.end_in_background(ending, self.token)
 
-    async def _end_now(self, steps: Steps, verb: str, *args: Any, timeout: float | None = None) -> bool | None:
+    async def _end_now(self, steps: Steps, verb: str, *args: Any) -> bool | None:
         """Run the command that ends the lease, and return whether it has lasted, or None if that is unknown."""
         has_lasted: bool | None = None
         try:
             with contextlib.suppress(RaftError):
-                has_lasted = await steps.call(f"{self._field}.{verb}", self._owner, *args, timeout=timeout or self._ttl)
+                has_lasted = await steps.call(f"{self._field}.{verb}", self._owner, *args, timeout=self._ttl)
                 self._holdings.holder.forget(self.token)
         finally:
             if has_lasted is None:

@@ -141,7 +141,7 @@ class Keeper:
         """After a recovery, it takes a command to end the old leases, and to start the wait for their holders."""
         if self._has_recorded:
             return False
-        return bool(view.count(LEASES)) or (self._machine.has_locks and self._node._native.may_have_old_holders())
+        return bool(view.count(LEASES)) or self._node._native.may_have_old_holders()
 
     def record_again(self) -> None:
         """Record the release even if it has been before, because a read is waiting for that."""

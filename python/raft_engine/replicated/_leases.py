@@ -20,8 +20,9 @@ LEASES = ".leases"
 RECOVERY = 0
 """The token of the lease that stands for the unknown holders of an earlier lineage. No lock is granted meanwhile."""
 
-# One command or tick ends at most this many expired leases.
+# One command or tick ends at most this many expired leases, and stops once it has returned this many bytes of items.
 _MAX_EXPIRED = 1000
+_MAX_RETURNED_BYTES = 16 << 20
 
 type Stamp = tuple[int, int, int]
 
@@ -63,8 +64,8 @@ def grant(view: View, stamp: Stamp, token: int, table: str, owner: int, seconds:
     view.put_lease(token, Lease(table, owner, ttl, stamp[0], stamp[1] + ttl, stamp[1] + ttl))
 
 
-def end(view: View, token: int) -> None:
-    """End a lease, which frees its lock or returns its item."""
+def end(view: View, token: int) -> int:
+    """End a lease, which frees its lock or returns its item. Return the size of that item."""
     lease = get(view, token)
     assert lease is not None, "the caller has just seen this lease"
     view.end_lease(token)
@@ -74,16 +75,19 @@ def end(view: View, token: int) -> None:
         assert item is not None, "a claim ends together with its lease"
         _claims.remove(view, queue, lease.owner)
         _claims.push_back(view, queue, item)
-    elif token != RECOVERY:
+        return len(item.stored)
+    if token != RECOVERY:
         view.remove(lease.table, ONLY_KEY)
+    return 0
 
 
-def end_expired(view: View, log_time: int, has_own_clock: bool = True) -> None:
-    """End the leases that have expired."""
+def end_expired(view: View, log_time: int, has_own_clock: bool) -> None:
+    """End the leases that have expired, or as many as fit in an effect."""
+    returned = 0
     for _ in range(_MAX_EXPIRED):
-        if (token := view.next_expired(log_time, has_own_clock)) is None:
+        if returned >= _MAX_RETURNED_BYTES or (token := view.next_expired(log_time, has_own_clock)) is None:
             return
-        end(view, token)
+        returned += end(view, token)
 
 
 def end_all_in(view: View, tables: set[str]) -> None:
@@ -103,8 +107,11 @@ def begin_lineage(view: View, stamp: Stamp, first_revision: int, awaits_holders:
     if view.stamp[0] > first_revision or (recovery is not None and recovery.renewed > first_revision):
         return
 
-    for token in sorted(view.tokens(), reverse=True):
-        if token <= first_revision:
+    for order, token in enumerate(sorted((token for token in view.tokens() if token <= first_revision), reverse=True)):
+        lease = get(view, token)
+        if lease is None or not lease.table.startswith(CLAIMS):
             end(view, token)
+        elif lease.ttl:  # All items together might not fit in one effect, so they return as if they had expired.
+            view.put_lease(token, lease._replace(ttl=0, until=order, due=order))
     if awaits_holders:
         grant(view, stamp, RECOVERY, "", 0, Holder.MAX_RELIED_SECONDS)

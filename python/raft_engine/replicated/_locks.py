@@ -87,7 +87,7 @@ class Exclusive(Field[str | None]):
     def apply_acquire(self, owner: int, seconds: float, name: str) -> int:
         """Wait until the lock is free, acquire it and return the fencing token."""
         # Ticks do this too, but they are paused after a recovery.
-        _leases.end_expired(self._writing(), self._stamp()[1])
+        _leases.end_expired(self._writing(), self._stamp()[1], self._core.machine.has_own_clock)
         if not (token := self.apply_take(owner, seconds, name).token):
             self.answer_vacant()
         return token
@@ -255,6 +255,8 @@ class Hold(Held):
 
     async def _acquire(self, steps: Steps, attempt: Attempt) -> None:
         command = f"{self._field}.acquire"
+        if pause := self._holdings.pause_before(self._field):
+            await steps.sleep(pause)
         try:
             token = await steps.call(
                 command, self._owner, self._seconds, self._name, timeout=self._timeout, attempt=attempt
@@ -273,7 +275,8 @@ class Hold(Held):
         was_held = self.is_held()
         self._holdings.holder.forget(self.token)
         has_lasted = await self._end_now(steps, "release")
-        return was_held if has_lasted is None else has_lasted
+        self._holdings.released(self._field)
+        return was_held and has_lasted is not False
 
     def _lost_error(self) -> LockLostError:
         return LockLostError(f"{self._field} was lost during the `with` block: another holder may have acquired it")

@@ -77,8 +77,7 @@ class Machine(StoreMachine):
         record_again: Asks the member's `Keeper` to record the release. Other objects have none.
         turns: Tells the callers of waiting commands when to propose them.
         time: Returns the times that a command would have now, if they are known.
-        has_locks: Whether the class has a lock or an election.
-        has_own_clock: False in a simulation, where leases expire by the log time alone.
+        has_own_clock: False in a simulation and in memory, where leases expire by the log time alone.
     """
 
     def __init__(self, store: Store, release: Release, home: Home, consistency: dict[str, Freshness]) -> None:
@@ -92,7 +91,6 @@ class Machine(StoreMachine):
         self.record_again: Callable[[], None] | None = None
         self.turns = Turns(store, self._try)
         self.time: Callable[[], GroupTime | None] = lambda: None
-        self.has_locks = any("renew" in field._commands for field in release.fields.values())
         self.has_own_clock = True
         self._result_limit = _RESULT_BYTES
         self._release = release
@@ -119,7 +117,7 @@ class Machine(StoreMachine):
     def evaluate(self, commands: Sequence[Command]) -> list[Evaluated | Rejected]:
         outcomes: list[Evaluated | Rejected]
         if commands[0].is_tick:
-            outcomes = list(map(Evaluated, self.tick(commands[0], self.has_own_clock)))
+            outcomes = list(map(Evaluated, self.tick(commands[0])))
         else:
             outcomes = self.run(commands, self._report)
         self.failures.flush()
@@ -204,7 +202,7 @@ class Machine(StoreMachine):
             self.importer.convert_undeclared(view)
         if (circumstances := self.store.circumstances) is not None and scope.stamp is not None:
             first_revision, may_have_old_holders, self._result_limit = circumstances
-            _leases.begin_lineage(view, scope.stamp, first_revision, may_have_old_holders and self.has_locks)
+            _leases.begin_lineage(view, scope.stamp, first_revision, may_have_old_holders)
         scope.refit(release.fit(view))
 
     def _call(self, scope: Scope, call: Call) -> bytes:
@@ -282,7 +280,7 @@ class Machine(StoreMachine):
 
     # ---- Timers ----
 
-    def tick(self, tick: Command, has_own_clock: bool = True) -> list[bytes]:
+    def tick(self, tick: Command) -> list[bytes]:
         """Return an effect for the leases that have expired, and one for each timer that is due."""
         view, effects, size = self.store.view(), list[bytes](), 0
         times = (tick.log_time, tick.wall_time)
@@ -291,7 +289,7 @@ class Machine(StoreMachine):
             self._prepare(scope, tick.version)
             if view.writes():
                 effects.append(view.commit(None))
-            _leases.end_expired(view, tick.log_time, has_own_clock)
+            _leases.end_expired(view, tick.log_time, self.has_own_clock)
             if view.writes():
                 effects.append(view.commit((tick.revision + len(effects), *times)))
 

@@ -57,9 +57,10 @@ class _Queue[Item](SequenceField[Any]):
 
         Outside a command, you must pass a `timeout` in seconds, or None for no limit. The call then blocks until an
         item is available. It raises `AbortedError` if no item arrives in time, and `SchemaError` if this release cannot
-        represent the item. After any exception, the item is still in the queue or returns to it.
+        represent the item. After any of its errors, the item is still in the queue or returns to it.
 
-        An item that has been returned is lost if this process dies before it has dealt with it. `claim` prevents that.
+        An item that has been returned is lost if this process dies before it has dealt with it, and is delivered again
+        if the process dies or is cut off at that very moment. `claim` and `finish` prevent both.
         """
         if timeout is _NOW:
             self._scopes.in_command(f"`{self.name}.get` needs a `timeout` here. Without one, it works")
@@ -90,7 +91,8 @@ class _Queue[Item](SequenceField[Any]):
             AbortedError: No item arrived in time.
             SchemaError: This release cannot represent the item, which stays in the queue.
             LockLostError: The claim was lost, so another consumer may have the item. An `async with` block is canceled
-                when that happens, and a `with` block raises this at its end.
+                when that happens, and a `with` block raises this at its end. That includes a claim that was finished
+                through another object than this one.
         """
         return Claim(self._core, self.name, self._decode, ttl, timeout)
 
@@ -100,7 +102,7 @@ class _Queue[Item](SequenceField[Any]):
         Raises `StaleTokenError`, which rejects the command, if the claim has been lost.
         """
         view, lease = self._writing(), _leases.get(self._reading().view, token)
-        claimed = None if lease is None or lease.table != CLAIMS + self.name else self._claim_of(lease.owner)
+        claimed = self._claim_of(lease.owner) if lease and lease.ttl and lease.table == CLAIMS + self.name else None
         if lease is None or claimed is None:
             raise StaleTokenError(f"{self.name} no longer has a claim with token {token}")
 
@@ -127,7 +129,7 @@ class _Queue[Item](SequenceField[Any]):
         _leases.require_ttl(seconds)
         view, stamp = self._writing(), self._stamp()
         if not view.count(self.name):  # Ticks do this too, but they are paused after a recovery.
-            _leases.end_expired(view, stamp[1])
+            _leases.end_expired(view, stamp[1], self._core.machine.has_own_clock)
             self.answer_filled()
         if self._claim_of(owner) is not None:
             raise Rejected(f"owner {owner} already has a claim in {self.name}")

@@ -7,6 +7,7 @@ because the leader runs the command like any other.
 
 from __future__ import annotations
 
+import copy
 import time
 from collections.abc import Callable
 from typing import NamedTuple
@@ -30,11 +31,19 @@ ROUND_SECONDS = 2.0
 """A caller asks again after this time, which covers broken promises and conditions that depend on the time."""
 
 _PROMISE_SECONDS = 0.5
+# Once a call has had to wait, its equals do too for this long, unless the state or the promises change.
+_VERDICT_SECONDS = 0.1
 
 
 class _Promise(NamedTuple):
     call: Call
     client: str | None
+    until: float
+
+
+class _Verdict(NamedTuple):
+    question: tuple[object, ...]
+    waiting: Waiting
     until: float
 
 
@@ -55,6 +64,7 @@ class Turns:
         self._withdrawn: dict[int, float] = {}
         # The state with the promised writes, and the revision that it started from.
         self._draft: tuple[View, int] | None = None
+        self._verdict: _Verdict | None = None
 
     def ask(self, call: Call, client: str | None, revision: int) -> bool:
         """Promise a call its turn, or raise `Waiting`. Return False if its caller has left."""
@@ -68,17 +78,24 @@ class Turns:
         if self._withdrawn and self._is_withdrawn(call.ticket, now):
             return False
 
+        # The arguments of `claim_next` differ, but do not decide whether there is an item.
+        question = revision, client, call.name, call.name.endswith(".claim_next") or bytes(call.values)
+        if self._verdict is not None and self._verdict.question == question and now < self._verdict.until:
+            raise self._verdict.waiting.with_traceback(None)
+
         if self._draft is None or self._draft[1] != revision:
             view = self._store.view()
             self._drop([ticket for ticket, promise in self._promised.items() if not self._keeps(view, promise)])
             self._draft = view, revision
         try:
             self._try_call(self._draft[0], call, client)
-        except Waiting:
+        except Waiting as waiting:
+            self._verdict = _Verdict(question, copy.copy(waiting), now + _VERDICT_SECONDS)
             if not self._promised:
                 self._draft = None  # Do not keep an old state in memory.
             raise
 
+        self._verdict = None
         self._promised[call.ticket] = _Promise(call, client, now + _PROMISE_SECONDS)
         self._store.set_watched(SERVED, True)
         return True
@@ -93,7 +110,7 @@ class Turns:
     def _drop(self, tickets: list[int]) -> None:
         for ticket in tickets:
             if self._promised.pop(ticket, None) is not None:
-                self._draft = None
+                self._draft = self._verdict = None
         if tickets and not self._promised:
             self._store.set_watched(SERVED, False)
 

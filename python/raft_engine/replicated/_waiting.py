@@ -9,14 +9,14 @@ import msgspec
 
 from .._edge.deadline import Deadline
 from .._native import Holder
-from ..errors import AbortedError, BootstrappingError, NotLeaderError, RequestTimeoutError
+from ..errors import AbortedError, BootstrappingError, NotLeaderError, RequestTimeoutError, UnavailableError
 from ._command import Call, decode_call
 from ._exceptions import MUST_WAIT
 from ._steps import Steps
 from ._turns import NO_TURN, ROUND_SECONDS, TURN
 from ._values import encode
 
-TRANSIENT_ERRORS = (BootstrappingError, NotLeaderError, RequestTimeoutError)
+TRANSIENT_ERRORS = (BootstrappingError, NotLeaderError, RequestTimeoutError, UnavailableError)
 """The errors that one round of a waiting query can raise while there is no leader."""
 
 CONFIDENT = 4
@@ -121,6 +121,7 @@ async def _await_turn(steps: Steps, call: Call, deadline: Deadline, patience: fl
         except (AbortedError, *TRANSIENT_ERRORS):
             if deadline.is_over() and patience_left.is_over():
                 raise
+            await steps.sleep(_HESITATION_SECONDS)
         has_waited = True
 
 

@@ -26,7 +26,9 @@ from raft_engine import (
     migration,
     query,
 )
+from raft_engine.replicated import _leases
 from raft_engine.testing import advance, simulate
+from support import started
 
 from .roundtrip import restore, restored, snapshot_of, upgraded
 from .test_replicated import open_shop, open_shops
@@ -173,10 +175,21 @@ def test_the_item_of_a_dead_consumer_returns_but_not_that_of_one_that_has_exited
         assert (claim.item, claim.deliveries) == (2, 2)
 
 
+def test_a_client_without_a_timeout_waits_for_members_that_are_down(cluster):
+    address = cluster.address()
+    jobs = cluster.enter_context(raft_engine.connect(Jobs, [address], cluster="shop"))
+    consumer = started(lambda: jobs.plain.get(timeout=None))
+    with pytest.raises(raft_engine.UnavailableError):
+        jobs.plain.get(timeout=2.5)  # This takes more than one round.
+
+    open_shop(cluster, Jobs, 1, cluster.addresses(1), client_listen=address).submit(5, timeout=SECONDS)
+    assert consumer.result(SECONDS) == 5
+
+
 async def test_a_block_is_canceled_when_its_claim_is_lost(cluster):
     members = open_shops(cluster, Jobs, cluster.addresses(2))
     await members[1].submit.aio(1)
-    with pytest.raises(LockLostError, match="another consumer"):
+    with pytest.raises(LockLostError, match="was lost"):
         async with asyncio.timeout(SECONDS), members[1].plain.claim(ttl=1):
             members[2].close()
             await asyncio.Event().wait()
@@ -196,6 +209,19 @@ def test_a_command_can_return_an_item_as_large_as_a_command(jobs):
     assert len(jobs.pop_blob()) == 2 << 20
 
 
+def test_expired_items_return_in_effects_of_limited_size():
+    jobs = Jobs()
+    for owner in range(8):
+        jobs.generate(6 << 20)
+        jobs.blobs.claim_next(owner, 60)
+    view = jobs._core.machine.store.view()
+    _leases.end_expired(view, view.stamp[1] + 61 * 10**9, has_own_clock=False)
+    assert view.count("blobs") == 3
+
+    advance(jobs, 61)
+    assert (len(jobs.blobs), jobs.blobs.claimed()) == (8, {})
+
+
 def test_a_release_does_not_overlook_claimed_items():
     class Retyped(Replicated):
         plain: Queue[str]
@@ -208,7 +234,7 @@ def test_a_release_does_not_overlook_claimed_items():
 
     old = Jobs()
     old.submit(1), old.submit(2)
-    with old.plain.claim(), old.plain.claim():
+    with contextlib.suppress(LockLostError), old.plain.claim(), old.plain.claim():
         with pytest.raises(SchemaError, match="changes the type"):
             len(restored(old, Retyped).plain)
         new = upgraded(old, Converted)

@@ -120,6 +120,73 @@ def test_renewals_overtake_a_backlog_that_is_longer_than_the_ttl(cluster, holder
         assert hold.is_held()
 
 
+async def test_renewals_overtake_commands_that_were_proposed_together(cluster):
+    works = open_shop(cluster, Works, 1, cluster.addresses(1))
+    async with works.lock.hold(ttl=4):
+        await asyncio.gather(*(works.dawdle.aio(timeout=SECONDS) for _ in range(500)))
+
+
+def test_a_block_that_ends_because_of_a_loss_raises_it_even_if_the_group_has_not_noticed():
+    works = Works()
+    works.submit(1)
+    for held in (works.lock.hold(), works.jobs.claim()):
+        with pytest.raises(LockLostError), held:
+            works._core.holdings().holder.forget(held.token)
+    assert (works.lock.holder, works.jobs) == (None, [1])
+
+
+FORKER = """
+import multiprocessing, sys, raft_engine
+class Works(raft_engine.Replicated):
+    lock: raft_engine.Lock
+    jobs: raft_engine.Queue[int]
+works = raft_engine.connect(Works, sys.argv[1:], cluster="shop")
+hold = works.lock.hold(timeout=0)
+
+def contend():
+    try:
+        with hold:
+            print("acquired")
+    except raft_engine.LockTimeoutError:
+        print("refused")
+    print(works.jobs.get(timeout=60))
+
+context = multiprocessing.get_context("fork")
+start = context.Event()
+child = context.Process(target=lambda: (start.wait(), contend()))
+child.start()
+with hold:
+    start.set()
+    child.join()
+"""
+
+
+def test_a_forked_child_is_another_holder_and_ends_its_claims_at_exit(cluster):
+    works = serving(cluster, 1, cluster.addresses(1))
+    works.submit(7, timeout=SECONDS)
+    address = works.node.server.status().client_listen
+    forker = Process(cluster, "forker", sys.executable, "-c", FORKER, address, talks=True)
+    assert (forker.line(), forker.line(), forker.wait(SECONDS)) == ("refused", "7", 0)
+    assert not works.jobs.claimed()
+
+
+def test_a_holder_in_a_loop_lets_another_process_in(cluster):
+    addresses = cluster.addresses(2)
+    leader, follower = (serving(cluster, id, addresses) for id in addresses)
+    lead(leader, follower)
+
+    def contend():
+        with follower.lock.hold(timeout=SECONDS) as token:
+            return token
+
+    waiter = None
+    while waiter is None or not waiter.done():
+        with leader.lock.hold() as token:
+            waiter = waiter or started(contend)
+            leader.dawdle(), leader.dawdle(), leader.dawdle()
+    assert 0 < waiter.result() != token
+
+
 def raftctl(cluster, *words):
     assert Process(cluster, "raftctl", sys.executable, "-m", "raft_engine", *words).wait(SECONDS) == 0
 
