@@ -1,107 +1,224 @@
-"""Test scheduler.py with three member processes and three worker processes. Run with `make scheduler`."""
+"""Test scheduler.py in memory and in the simulator, without sleeping. tests/job_service uses real processes."""
 
-import os
-import random
-import shutil
-import sys
+import asyncio
 import time
-from pathlib import Path
 
-import raft_engine
-from cluster import SECONDS, Process, until
-from raft_engine.operator import Operator
-from scheduler import Scheduler
+import pytest
+from raft_engine import Rejected, StaleTokenError
+from raft_engine.testing import advance
+from scheduler import (
+    CLEAN_UP_SECONDS,
+    KEEP_SECONDS,
+    PAGE_SIZE,
+    RETRY_SECONDS,
+    Scheduler,
+    State,
+    report_failures,
+    run_next,
+)
 
-JOBS = int(os.environ.get("JOBS", 10_000))
-KILLS = 20
-WORKER = """
-import sys, time, raft_engine, scheduler
-client = raft_engine.connect(scheduler.Scheduler, sys.argv[1:])
-scheduler.work(client, lambda job: print(job, time.time(), flush=True))
-"""
-
-
-class Service:
-    """The scheduler and its workers.
-
-    Each job consists of its number and due time, which a worker prints along with the time of receipt. Any failed
-    command terminates its caller.
-    """
-
-    def __init__(self, cluster):
-        shutil.copy(Path(__file__).with_name("scheduler.py"), cluster.directory)
-        self.cluster = cluster
-        self.addresses = cluster.addresses(3)
-        self.for_clients = cluster.addresses(3)
-        self.members = {id: self.start(id) for id in self.addresses}
-        self.workers = [
-            Process(cluster, f"worker-{n}", sys.executable, "-c", WORKER, *self.for_clients.values()) for n in range(3)
-        ]
-        self.client = cluster.enter_context(raft_engine.connect(Scheduler, list(self.for_clients.values())))
-        self.added = 0
-        until(self.greet_workers, "every worker to receive a job", interval=0.1)
-
-    def greet_workers(self):
-        self.client.add(0, "hello", timeout=SECONDS)
-        return all(worker.log() for worker in self.workers)
-
-    def start(self, id):
-        words = ["--id", id, "--members", ",".join(self.addresses.values()), "--client-listen", self.for_clients[id]]
-        words += ["--data-dir", f"scheduler-{id}"]
-        member = Process(
-            self.cluster,
-            f"member-{id}",
-            sys.executable,
-            "-m",
-            "raft_engine",
-            "serve",
-            "scheduler:Scheduler",
-            *words,
-            talks=True,
-        )
-        member.line()
-        return member
-
-    def leader(self):
-        return Operator(self.addresses[1], cluster="scheduler").group_status(1).leader
-
-    def add(self, count):
-        for number in range(self.added, self.added + count):
-            when = time.time() + random.uniform(0, 10)
-            self.client.add(when, f"{number} {when!r}", timeout=SECONDS)
-        self.added += count
-
-    def delays(self):
-        """Wait for all jobs, and return how late each was, in seconds."""
-
-        def rows():
-            assert [worker.poll() for worker in self.workers] == [None] * 3
-            return [
-                line.split() for worker in self.workers for line in worker.log().split("\n")[:-1] if "hello" not in line
-            ]
-
-        until(lambda: len(rows()) >= self.added, "all jobs", interval=1)
-        assert sorted(int(number) for number, _, _ in rows()) == list(range(self.added)), "each job must run once"
-        delays = sorted(float(got) - float(due) for _, due, got in rows())
-        assert delays[0] >= 0, "a job was early"
-        return delays
+DAY = 86_400
 
 
-def test_each_job_is_handed_out_once_while_leaders_are_killed(cluster):
-    service = Service(cluster)
-    for _ in range(KILLS):
-        service.add(JOBS // KILLS)
-        leader = until(service.leader, "a leader", despite=raft_engine.RaftError)
-        service.members[leader].kill()
-        service.members[leader] = service.start(leader)
-    service.delays()
+@pytest.fixture
+def scheduler():
+    return Scheduler()
 
 
-def test_jobs_are_on_time_without_faults(cluster):
-    service = Service(cluster)
-    service.add(1_000)
-    delays = service.delays()
-    median = delays[len(delays) // 2]
-    p99 = delays[len(delays) * 99 // 100]
-    print(f"\njob delay: median {median * 1000:.1f} ms, p99 {p99 * 1000:.1f} ms")
-    assert median < 0.1, "the median delay is too high to be explained by a busy machine"
+async def echo(payload):
+    return payload
+
+
+async def crash(payload):
+    raise ValueError("no good")
+
+
+def drain(scheduler, run=echo):
+    async def run_all():
+        while scheduler.queue:
+            await run_next(scheduler, run)
+
+    asyncio.run(run_all())
+
+
+def abandon_claim(scheduler):
+    """Return the next job to the queue, as the death of its worker would, and return the claim's token."""
+    with pytest.raises(InterruptedError), scheduler.queue.claim() as claim:
+        raise InterruptedError
+    return claim.token
+
+
+def ids(scheduler, state):
+    return [job.id for job in scheduler.page(state)]
+
+
+def test_a_job_gets_the_result_of_its_worker(scheduler):
+    id = scheduler.submit({"to": ["ada", "bob"]})
+    assert scheduler.job(id).state is State.QUEUED
+
+    drain(scheduler)
+    job = scheduler.job(id)
+    assert (job.state, job.deliveries, job.result) == (State.DONE, 1, {"to": ["ada", "bob"]})
+
+
+def test_jobs_run_by_priority_and_then_in_order(scheduler):
+    for payload, priority in [("c", 1), ("a", -1), ("d", 1), ("b", 0)]:
+        scheduler.submit(payload, priority)
+    order = []
+
+    async def note(payload):
+        order.append(payload)
+
+    drain(scheduler, note)
+    assert order == ["a", "b", "c", "d"]
+
+
+def test_a_job_for_tomorrow_is_not_queued_today(scheduler):
+    id = scheduler.submit("water the plants", at=time.time() + DAY)
+    advance(scheduler, DAY - 60)
+    assert ids(scheduler, State.DELAYED) == [id]
+    assert not scheduler.queue
+
+    advance(scheduler, 60)
+    assert [job.id for job in scheduler.queue] == ids(scheduler, State.QUEUED) == [id]
+
+
+def test_a_schedule_adds_jobs_until_it_is_replaced_or_removed(scheduler):
+    scheduler.schedule("backup", DAY, "full", first=time.time() + 3600)
+    advance(scheduler, 2 * DAY)
+    scheduler.schedule("backup", DAY, "incremental")
+    advance(scheduler, DAY)
+    scheduler.unschedule("backup")
+    advance(scheduler, 7 * DAY)
+
+    assert [job.payload for job in scheduler.queue] == ["full", "full", "incremental"]
+    with pytest.raises(Rejected):
+        scheduler.unschedule("backup")
+
+
+def test_equal_schedules_with_different_names_are_independent(scheduler):
+    scheduler.schedule("a", DAY, None)
+    scheduler.schedule("b", DAY, None)
+    scheduler.unschedule("a")
+    advance(scheduler, DAY)
+    assert [job.schedule for job in scheduler.queue] == ["b"]
+
+
+def test_a_failing_job_is_retried_after_growing_delays_and_then_given_up(scheduler):
+    id = scheduler.submit(None, max_deliveries=3)
+    for deliveries in (1, 2):
+        drain(scheduler, crash)
+        advance(scheduler, RETRY_SECONDS * deliveries - 5)
+        assert scheduler.job(id).state is State.DELAYED
+        advance(scheduler, 5)
+
+    drain(scheduler, crash)
+    job = scheduler.job(id)
+    assert (job.state, job.deliveries, job.result) == (State.FAILED, 3, "ValueError('no good')")
+    assert not scheduler.pending_timers()
+
+
+def test_a_job_that_keeps_killing_its_workers_is_not_run_again(scheduler):
+    id = scheduler.submit(None, max_deliveries=2)
+    abandon_claim(scheduler)
+    abandon_claim(scheduler)
+    drain(scheduler)
+    assert ids(scheduler, State.FAILED) == [id]
+
+
+def test_only_the_current_claim_records_a_result_and_only_once(scheduler):
+    id = scheduler.submit(None)
+    lost_token = abandon_claim(scheduler)
+
+    with scheduler.queue.claim() as claim:
+        with pytest.raises(StaleTokenError):
+            scheduler.complete(lost_token, 1, "late")
+        scheduler.complete(claim.token, 2, "first")
+        with pytest.raises(StaleTokenError):
+            scheduler.complete(claim.token, 2, "second")
+    assert scheduler.job(id).result == "first"
+
+
+def test_paging_continues_after_a_job_that_has_changed_its_state(scheduler):
+    submitted = [scheduler.submit(number) for number in range(PAGE_SIZE + 5)]
+    first = scheduler.page(State.QUEUED)
+    for _ in first:
+        asyncio.run(run_next(scheduler, echo))
+
+    second = scheduler.page(State.QUEUED, first[-1].key)
+    assert [job.id for job in first + second] == submitted
+    assert scheduler.page(State.QUEUED, second[-1].key) == []
+
+
+def test_the_clean_up_deletes_only_old_jobs_that_need_no_attention(scheduler):
+    failed = scheduler.submit(None, max_deliveries=1)
+    drain(scheduler, crash)
+    for number in range(2 * PAGE_SIZE + 1):
+        scheduler.submit(number)
+    drain(scheduler)
+    advance(scheduler, KEEP_SECONDS)
+    recent = scheduler.submit(None)
+    drain(scheduler)
+
+    scheduler.start_clean_up()
+    scheduler.start_clean_up()
+    advance(scheduler, CLEAN_UP_SECONDS + 1)
+    assert set(scheduler.jobs) == set(scheduler.by_state.values()) == {failed, recent}
+    assert len(scheduler.pending_timers()) == 1
+
+
+def test_one_of_two_workers_reports_a_failure(scheduler):
+    id = scheduler.submit(None, max_deliveries=1)
+    drain(scheduler, crash)
+    reports = []
+
+    async def run_reporters():
+        changes = scheduler.jobs.watch()
+        async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+            tasks = [group.create_task(report_failures(scheduler, name, reports.append)) for name in "ab"]
+            await anext(aiter(changes))
+            for task in tasks:
+                task.cancel()
+
+    asyncio.run(run_reporters())
+    assert [[job.id for job in report] for report in reports] == [[id]]
+    assert ids(scheduler, State.REPORTED) == [id]
+
+
+def test_a_former_reporter_is_rejected(scheduler):
+    id = scheduler.submit(None, max_deliveries=1)
+    drain(scheduler, crash)
+    with scheduler.reporter.lead("a") as former_token:
+        pass
+
+    with scheduler.reporter.lead("b"), pytest.raises(StaleTokenError):
+        scheduler.mark_reported(former_token, [id])
+    assert ids(scheduler, State.FAILED) == [id]
+
+
+def next_command(scheduler, random):
+    claimed, choice = scheduler.queue.claimed(), random.random()
+    if claimed and choice < 0.6:
+        token = random.choice(list(claimed))
+        record = random.choice([scheduler.complete, scheduler.fail])
+        record(token, claimed[token].deliveries + 1, "outcome")
+    elif scheduler.queue and choice < 0.7:
+        with scheduler.queue.claim():
+            pass
+    elif choice < 0.95 and len(scheduler.queue) < 5:
+        at = random.choice([None, scheduler.wall_time + 1])
+        scheduler.submit({"number": random.randrange(9)}, random.randrange(3), at, max_deliveries=2)
+    else:
+        scheduler.start_clean_up()
+
+
+def check_every_job_is_in_one_place(scheduler):
+    assert len(scheduler.by_state) == len(scheduler.jobs)
+    queued = [id for _, id in scheduler.by_state.range(prefix=(State.QUEUED,))]
+    claimed = [job.id for job in scheduler.queue.claimed().values()]
+    assert len(queued) == len(scheduler.queue) + len(claimed)
+    assert set(claimed) <= set(queued)
+
+
+def test_the_index_and_the_queue_match_the_jobs_through_crashes(raft_sim):
+    raft_sim(Scheduler, next_command, invariant=check_every_job_is_in_one_place)

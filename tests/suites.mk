@@ -51,8 +51,8 @@ test-previous: ## Test against the previous release, which is built from Git his
 	@$(VENV_PYTHON) tests/compatibility/builds.py
 	@BUILT="$(TARGET)/checked" $(PYTEST) tests/compatibility/previous
 
-pytests: python ## Test the Python package and its example
-	@$(PYTEST) python/tests examples/test_tickets.py
+pytests: python ## Test the Python package and its examples
+	@$(PYTEST) python/tests examples/test_tickets.py examples/test_scheduler.py
 
 gunicorn: python ## Kill a web application's workers, members and machines KILLS=50 times
 	@$(PYTEST) examples/test_gunicorn.py
