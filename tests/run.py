@@ -270,7 +270,7 @@ STEPS = [
     Step("mypy", "the Python sources pass type checking", make("mypy"), ("venv",), queue=SIDE, extra=True),
     Step(
         "scheduler",
-        "a scheduler hands out each job once when its leader is killed",
+        "a job service completes each job once through overload, kills and suspensions",
         make("scheduler", "PROFILE=checked", "JOBS=2000"),
         ("pytests",),
         extra=True,

@@ -57,8 +57,8 @@ pytests: python ## Test the Python package and its examples
 gunicorn: python ## Kill a web application's workers, members and machines KILLS=50 times
 	@$(PYTEST) examples/test_gunicorn.py
 
-scheduler: python ## Run JOBS=10000 jobs in the scheduler example while killing its leader, and measure delays
-	@$(PYTEST) -s examples/test_scheduler.py
+scheduler: python ## Run JOBS=2000 jobs in the scheduler example under overload, with kills and suspensions
+	@$(PYTEST) -s tests/job_service
 
 event-loops: library $(VENV)/ready ## Run the Asio example
 	@tests/tools.sh c++ asio.hpp

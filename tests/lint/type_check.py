@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = Path("python/raft_engine")
-SEARCH_PATH = ["python", "tests", "tests/compatibility", "release"]
+SEARCH_PATH = ["python", "tests", "tests/compatibility", "release", "examples"]
 
 
 def sources() -> list[Path]:
