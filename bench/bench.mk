@@ -1,6 +1,6 @@
 # Benchmarks. bench/README.md explains the measurements.
 
-.PHONY: bench bench-python bench-clients bench-overload bench-peers bench-languages
+.PHONY: bench bench-python bench-clients bench-jobs bench-overload bench-peers bench-languages
 
 bench: ## Benchmark the engine against the baseline; ARGS are passed to bench/run.py
 	@$(MAKE) --no-print-directory -C bench run ARGS="$(ARGS)"
@@ -11,6 +11,11 @@ bench-python: python ## Benchmark the Python package against C, PySyncObj and 1.
 
 bench-clients: python ## Benchmark Python clients; ARGS are passed to bench/python/clients.py
 	@mkdir -p build && cd build && $(VENV_PYTHON) ../bench/python/clients.py $(ARGS)
+
+bench-jobs: python ## Compare the scheduler example with PostgreSQL; ARGS are passed to bench/jobs/run.py
+	@tests/tools.sh postgresql
+	@$(VENV_PYTHON) -m pip install --quiet --disable-pip-version-check -r bench/jobs/requirements.txt
+	@PYTHONPATH="$(ROOT)/examples:$(ROOT)/tests" $(VENV_PYTHON) bench/jobs/run.py $(ARGS)
 
 bench-overload: python ## Measure how many commands complete in time during an overload
 	@mkdir -p build && cd build && $(VENV_PYTHON) ../bench/overload.py $(ARGS)
