@@ -9,7 +9,7 @@ import os
 import secrets
 import time
 import weakref
-from collections.abc import Awaitable, Callable, Mapping, MutableMapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, MutableMapping
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, ClassVar, NoReturn
 
@@ -46,6 +46,8 @@ _VERSION_POLL_SECONDS = 10.0
 # How long a call without a timeout waits for a leader whose release can run it, and the limits of its pauses.
 _RETRY_SECONDS = 30.0
 _MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS = 0.01, 0.5
+# An attempt with less time than this might time out, which would hide that the call has not been applied.
+_ATTEMPT_SECONDS = 0.25
 
 _NO_DEADLINE = Deadline(None)
 
@@ -308,7 +310,8 @@ class Core:
                 return self.result(version, self._propose(data, deadline.left()))
             except Rejected as rejected:
                 retries = retries or _Retries(self, deadline)
-                time.sleep(retries.pause_after(rejected, version))
+                with retries.pause_after(rejected, version) as seconds:
+                    time.sleep(seconds)
 
     async def call_async(
         self, name: str, args: Any, kwargs: Any, timeout: float | None, attempt: Attempt | None = None
@@ -328,7 +331,8 @@ class Core:
                 return self.result(chosen[0], (await self._propose_async(chosen[1], timeout)).result)
             except Rejected as rejected:
                 retries = retries or _Retries(self, deadline)
-                await asyncio.sleep(retries.pause_after(rejected, chosen[0]))
+                with retries.pause_after(rejected, chosen[0]) as seconds:
+                    await asyncio.sleep(seconds)
                 timeout = deadline.left()
 
     async def _call_when_ready(
@@ -366,7 +370,8 @@ class Core:
                 if deadline.is_over() or not waits:
                     raise
             except Rejected as rejected:
-                time.sleep(retries.pause_after(rejected, query))
+                with retries.pause_after(rejected, query) as seconds:
+                    time.sleep(seconds)
 
     async def ask_async(
         self, name: str, args: Any, kwargs: Any, waits: bool, timeout: float | None, level: Freshness = LINEARIZABLE
@@ -385,7 +390,8 @@ class Core:
                 if deadline.is_over() or not waits:
                     raise
             except Rejected as rejected:
-                await asyncio.sleep(retries.pause_after(rejected, query))
+                with retries.pause_after(rejected, query) as seconds:
+                    await asyncio.sleep(seconds)
 
     def _step(self, deadline: Deadline, waits: bool) -> float | None:
         return deadline.at_most(MAX_WAIT_SECONDS) if waits and self.client is None else deadline.left()
@@ -404,8 +410,9 @@ class _Retries:
         self._deadline = deadline
         self._pause = 0.0
 
-    def pause_after(self, rejected: Rejected, version: Version) -> float:
-        """Return the time until the next attempt, or raise the exception for the caller."""
+    @contextlib.contextmanager
+    def pause_after(self, rejected: Rejected, version: Version) -> Iterator[float]:
+        """Yield how long to sleep. Unless another attempt follows, raise the caller's exception before or after."""
         error = plain_rejection(rejected)
         if not isinstance(error, SchemaError) or isinstance(rejected, SchemaError):
             raise rejected
@@ -416,10 +423,14 @@ class _Retries:
 
         if error.rejection_code == OUTDATED and is_first and version.newest > FIRST_VERSION:
             self._core.forget_version()  # The group has upgraded, or has been restored from an earlier backup.
-            return 0.0
-        if error.rejection_code == PENDING and self._deadline.at_most(2 * self._pause) >= 2 * self._pause:
-            return self._pause
-        raise error from None
+            yield 0.0
+        elif error.rejection_code != PENDING:
+            raise error from None
+        elif (spare := self._deadline.at_most(_RETRY_SECONDS) - _ATTEMPT_SECONDS) > 0:
+            yield min(self._pause, spare)
+        else:
+            yield self._deadline.at_most(_ATTEMPT_SECONDS)
+            raise error from None
 
 
 os.register_at_fork(after_in_child=Core.refuse_parents_state)

@@ -1,8 +1,10 @@
 """What each kind of change to a class does to a group's data and callers."""
 
+import asyncio
 import enum
 import functools
 import secrets
+import time
 import uuid
 from dataclasses import dataclass, make_dataclass
 from decimal import Decimal
@@ -405,6 +407,32 @@ def test_a_migration_runs_once_all_members_have_it_and_not_on_the_new_releases_o
     shops[1].close()
     with pytest.raises(raft_engine.RaftError, match="version 2"):
         open_shop(cluster, Prices, 1, addresses)
+
+
+def test_a_call_waits_for_a_migration_until_its_timeout(cluster):
+    addresses = cluster.addresses(3)
+    shops = open_shops(cluster, Prices, addresses)
+    shops[1].price("a", 1, timeout=SECONDS)
+    for id in (1, 2):
+        shops[id].close()
+        shops[id] = open_shop(cluster, Cents, id, addresses)
+    shops[3].close()
+    shops[1].visit(timeout=SECONDS)
+
+    def seconds_until_refused(call):
+        began = time.monotonic()
+        with pytest.raises(SchemaError, match="until migration _to_cents has run"):
+            call()
+        return time.monotonic() - began
+
+    calls = [
+        lambda: shops[1].price("b", 2, timeout=2),
+        lambda: shops[1].price_of("a", timeout=2),
+        lambda: asyncio.run(shops[1].price.aio("b", 2, timeout=2)),
+        lambda: asyncio.run(shops[1].price_of.aio("a", timeout=2)),
+    ]
+    waits = [started(functools.partial(seconds_until_refused, call)) for call in calls]
+    assert min(wait.result(SECONDS) for wait in waits) >= 1.99
 
 
 def test_a_failed_migration_changes_nothing_and_can_be_rolled_back(cluster, caplog):
