@@ -42,6 +42,7 @@ class Catalog(msgspec.Struct, frozen=True, omit_defaults=True):
         version: The version of the state. All migrations up to it have run. It is 0 until the group's first effect.
         members: The members that allow a higher version, with that version.
         migrated: The version of the last migration that has changed each field.
+        migrations: The name of each migration that has run, or that the group has started with, by version.
         failure: Why the last attempt to reach a higher version has failed.
     """
 
@@ -50,6 +51,7 @@ class Catalog(msgspec.Struct, frozen=True, omit_defaults=True):
     version: int = 0
     members: dict[int, int] = {}
     migrated: dict[str, int] = {}
+    migrations: dict[int, str] = {}
     failure: str = ""
 
 

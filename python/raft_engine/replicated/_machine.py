@@ -191,7 +191,7 @@ class Machine(StoreMachine):
         """Record this release in the running transaction, unless it is already. Raises if it cannot use the state."""
         view, release = scope.view, self._release
         if view.count(PROGRESS):
-            write_catalog(view, Catalog(version=self.importer.finish(view, group_version or FIRST_VERSION)))
+            write_catalog(view, release.first_catalog(self.importer.finish(view, group_version or FIRST_VERSION)))
 
         fit = release.fit(view)
         if fit.refusal is not None:

@@ -25,9 +25,10 @@ def migration(*, version: int, retires: Iterable[str] = ()) -> Callable[[Callabl
     The optional second parameter has every field as it was before the migration, without needing its classes. A field
     whose type has changed starts empty, and the migration must fill it from `old`. `del old.name` discards a field.
 
-    `version` must be higher than any that the class has used so far. Once the migration has run, releases with a lower
-    version no longer start, so keep it, if only as an empty method. If it raises an exception, nothing changes and you
-    can roll the release back. A new group does not run migrations, and neither does an in-memory object.
+    `version` must be higher than any that the class has used so far, or `open` refuses the release. Once the migration
+    has run, releases with a lower version no longer start, so keep it under the same name, or as an empty method. If it
+    raises an exception, nothing changes and you can roll the release back. A new group does not run migrations, and
+    neither does an in-memory object.
 
     `retires` names fields that the class still declares, but that no command may change after the migration.
     """
@@ -67,6 +68,11 @@ class Migration:
     @functools.cached_property
     def _names(self) -> set[str]:
         return names_in(self.function, self._owner, 1 + self.takes_old)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the code uses nothing, so that it makes no difference whether it has run."""
+        return not self._names
 
     def names(self, field: str) -> bool:
         """Return whether the migration's code may use a field."""

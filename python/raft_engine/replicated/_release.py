@@ -84,6 +84,11 @@ class Release:
             self._declared = Catalog(fields, methods, self.version)
         return self._declared
 
+    def first_catalog(self, version: int) -> Catalog:
+        """Return the catalog of a new or imported state, which needs none of the migrations up to its version."""
+        migrations = {each.version: each.name for each in self.migrations if each.version <= version}
+        return Catalog(version=version, migrations=migrations)
+
     # ---- Calls ----
 
     def resolve(self, call: Call, fit: Fit) -> tuple[Version, Sequence[Any]]:
@@ -125,7 +130,7 @@ class Release:
             if cached_key == key and (not depends_on or had_data == _have_data(view, depends_on)):
                 return fit
 
-        catalog = decode_catalog(stored) if stored else Catalog(version=_import_state.progress(view).version)
+        catalog = decode_catalog(stored) if stored else self.first_catalog(_import_state.progress(view).version)
         merged = merge_release(catalog, self.declared, functools.partial(count_data, view))
         fit = self._judge(view, catalog, merged)
         self._cached = key, merged.depends_on, _have_data(view, merged.depends_on), fit
@@ -187,6 +192,17 @@ class Release:
                 "Deploy a newer release. If you have deleted a migration, keep an empty one with "
                 f"version={catalog.version}"
             )
+        for migration in self.migrations:
+            recorded = catalog.migrations.get(migration.version)
+            if migration.version <= catalog.version and migration.name != recorded and not migration.is_empty:
+                advice = "If the data does not need it, empty the method"
+                if recorded is not None:
+                    advice = f"If you have only renamed {recorded}, restore that name or empty the method"
+                return (
+                    f"{release} has migration {migration.name} with version {migration.version}, which has not run and "
+                    f"never would, because the group already has version {catalog.version}. To run it, give it "
+                    f"version={self.version + 1}. {advice}"
+                )
         if merged.misread:
             return (
                 f"{release} {merged.misread[0]}, so the data of other callers would be misread. Keep the recorded "

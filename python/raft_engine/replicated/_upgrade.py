@@ -35,7 +35,8 @@ def upgrade(release: Release, scope: Scope, to: int) -> None:
 def _migrate(release: Release, scope: Scope, migration: Migration) -> None:
     view, own = scope.view, release.declared.fields
     fit = release.fit(view)
-    catalog = fit.merged
+    migrations = fit.merged.migrations | {migration.version: migration.name}
+    catalog = msgspec.structs.replace(fit.merged, migrations=migrations)
     converted = {
         name for name in fit.conflicts if name in catalog.fields and migration.takes_old and migration.names(name)
     }

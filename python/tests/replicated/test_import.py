@@ -3,9 +3,9 @@
 import msgspec
 import pytest
 import raft_engine
-from raft_engine import Dict, Lock, Rejected, Replicated, SchemaError, command
+from raft_engine import Dict, Lock, Rejected, Replicated, SchemaError, command, migration
 
-from .roundtrip import call_bytes, restore
+from .roundtrip import call_bytes, restore, upgraded
 
 
 class Shop(Replicated):
@@ -76,6 +76,24 @@ def test_an_edited_command_has_another_digest():
             self.orders[name] = 2 * count
 
     assert replay(Edited(), *LOG) != DIGEST
+
+
+def test_the_migrations_that_rc_2_has_run_are_recorded():
+    class Migrated(Shop):
+        @migration(version=2)
+        def _double(self) -> None:
+            self.orders["ann"] *= 2
+
+    class Reused(Shop):
+        @migration(version=2)
+        def _triple(self) -> None:
+            self.orders["ann"] *= 3
+
+    replay(shop := Migrated(), raft_engine.Command(1, 1, 0, call_bytes("order", "ann", 1), 0, version=2))
+    shop = upgraded(upgraded(shop, Migrated), Migrated)
+    assert shop.orders == {"ann": 1}
+    with pytest.raises(SchemaError, match="_triple"):
+        upgraded(shop, Reused)
 
 
 def test_a_missing_command_is_named():
