@@ -6,6 +6,7 @@ import dataclasses
 import datetime
 import enum
 import functools
+import inspect
 import ipaddress
 import logging
 import numbers
@@ -43,6 +44,15 @@ def refuse_mutable_attributes(kind: type, annotated: Collection[str], base: type
                     f"`{name}: Dict[str, int]`, or annotate it with `ClassVar` if it is not part of the state"
                 )
             seen.add(name)
+
+
+def constants_of(kind: type, annotated: Collection[str]) -> list[str]:
+    """Return the names of the class attributes that have a plain value and no annotation."""
+    return [
+        name
+        for name, value in inspect.getmembers_static(kind)
+        if name not in annotated and not hasattr(type(value), "__get__") and not isinstance(value, Migration)
+    ]
 
 
 def _is_constant(value: object) -> bool:

@@ -15,6 +15,7 @@ from . import _import_state
 from ._catalog import CATALOG, Catalog, Declaration, Merged, decode_catalog, merge_release, misreadings
 from ._claims import count_data
 from ._command import FIRST_VERSION, RESULT, Call, Command, Version
+from ._constants import constants_of
 from ._exceptions import MISFIT, OUTDATED
 from ._field import Field
 from ._fit import Fit
@@ -64,6 +65,7 @@ class Release:
         versions += [max(method.number, method.version) for method in self._methods]
         versions += [codec.version for field in fields.values() for codec in field._codecs.values()]
         self.version = max(versions, default=FIRST_VERSION)
+        self._constants = constants_of(type(owner), hints_of(type(owner)))
         self._declared: Catalog | None = None
         self._cached: tuple[object, list[str], list[bool], Fit] | None = None
 
@@ -133,7 +135,8 @@ class Release:
         catalog = decode_catalog(stored) if stored else self.first_catalog(_import_state.progress(view).version)
         merged = merge_release(catalog, self.declared, functools.partial(count_data, view))
         fit = self._judge(view, catalog, merged)
-        self._cached = key, merged.depends_on, _have_data(view, merged.depends_on), fit
+        depends_on = merged.depends_on + [name for name in self._constants if name in catalog.fields]
+        self._cached = key, depends_on, _have_data(view, depends_on), fit
         return fit
 
     def _judge(self, view: View, catalog: Catalog, merged: Merged) -> Fit:
@@ -166,7 +169,7 @@ class Release:
             merged.catalog,
             merged.catalog == catalog,
             lacks_values,
-            self._refusal(catalog, merged, pending),
+            self._refusal(view, catalog, merged, pending),
             merged.conflicts,
             {name: f"`{name}` {reason}" for name, reason in unavailable.items()},
             frozenset(
@@ -184,7 +187,7 @@ class Release:
             return True
         return any("group_version" in names_in(method.function, type(self.owner)) for method in self._methods)
 
-    def _refusal(self, catalog: Catalog, merged: Merged, pending: list[Migration]) -> str | None:
+    def _refusal(self, view: View, catalog: Catalog, merged: Merged, pending: list[Migration]) -> str | None:
         release = f"this release of {type(self.owner).__qualname__}"
         if self.version < catalog.version:
             return (
@@ -211,6 +214,13 @@ class Release:
 
         def is_handled(name: str) -> bool:
             return any(migration.takes_old and migration.names(name) for migration in pending)
+
+        for name in self._constants:
+            if name in catalog.fields and count_data(view, name) and not is_handled(name):
+                return (
+                    f"{release} has `{name}` without an annotation, so it would read a constant instead of the data in "
+                    f"that field. Declare the field as `{name}: ...`, or use `ClassVar` if you mean a constant"
+                )
 
         for name, change in merged.conflicts.items():
             needed = [name] if name in catalog.fields else merged.hidden

@@ -1,5 +1,7 @@
 """Releases that would misread the state because a migration never runs, or because a field has become a constant."""
 
+from typing import ClassVar
+
 import pytest
 from raft_engine import Replicated, SchemaError, command, migration
 
@@ -70,3 +72,31 @@ def test_a_migration_that_has_run_can_be_kept_emptied_deleted_and_brought_back()
     for migrations in (both, both[1:], [(3, _nothing)], both):
         shop = upgraded(shop, release(*migrations))
         assert shop.total == 600
+
+
+class Unannotated(Replicated):
+    total = 0
+
+
+def test_a_field_that_has_lost_its_annotation_is_refused():
+    with pytest.raises(SchemaError, match="`total` without an annotation"):
+        upgraded(till(), Unannotated)
+
+
+def test_turning_a_constant_into_a_field_can_be_rolled_back_until_it_is_written():
+    assert upgraded(upgraded(Unannotated(), Till), Unannotated).total == 0
+
+
+def test_a_field_can_be_replaced_deliberately():
+    class Constant(Replicated):
+        total: ClassVar[int] = 1
+
+    class Computed(Replicated):
+        total = property(lambda self: 2)
+
+    class Discarded(Unannotated):
+        @migration(version=2)
+        def _discard(self, old):
+            del old.total
+
+    assert [upgraded(till(), kind).total for kind in (Constant, Computed, Discarded)] == [1, 2, 0]
