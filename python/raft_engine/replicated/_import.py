@@ -317,6 +317,7 @@ class Import:
 class _OldScope(Scope):
     """Runs code under the rules of rc.2."""
 
+    is_import = True
     noted: Progress
 
     def extend(self, *record: Any) -> None:

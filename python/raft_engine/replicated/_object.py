@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from .._process import ProcessLocal
 from ..client import Client
-from ..errors import RaftError, Rejected, SchemaError
+from ..errors import RaftError, SchemaError
 from ..server import Node, Opening
 from ..types import LINEARIZABLE, Freshness
 from . import _timers
 from ._agenda import WALL_TIME, nanoseconds
+from ._clocks import seconds_of, wall_time_of
 from ._command import FIRST_VERSION, BoundCommand
 from ._core import Core
 from ._cores import ClientCore, MemberCore, MemoryCore
@@ -29,14 +30,6 @@ if TYPE_CHECKING:
 _Object = TypeVar("_Object", bound="Replicated")
 
 _MIN_PERIOD_SECONDS = 0.001
-
-
-def _wall_time_of(time: float | datetime.datetime) -> int:
-    if not isinstance(time, datetime.datetime):
-        return nanoseconds(time)
-    if time.utcoffset() is None:
-        raise Rejected("a timer requires a timezone-aware datetime, because server time zones may differ")
-    return nanoseconds(time.timestamp())
 
 
 class Replicated(ProcessLocal):
@@ -158,7 +151,9 @@ class Replicated(ProcessLocal):
         scope = self._core.context()
         return scope.stamp or scope.view.stamp
 
-    def after(self, seconds: float, command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any) -> Timer:
+    def after(
+        self, seconds: float | datetime.timedelta, command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any
+    ) -> Timer:
         """Schedule one of this object's commands to run after `seconds`. Can be called only in a command.
 
             self.timers[order] = self.after(900, self.give_up, order)
@@ -170,18 +165,18 @@ class Replicated(ProcessLocal):
         exception is a deliberate `Rejected`, it is also logged and counted in `timer_failures`.
         """
         scope = self._core.scopes.in_command("a timer can be set")
-        return self._add_timer(scope, *scope.due_after(nanoseconds(seconds)), command, args, kwargs)
+        return self._add_timer(scope, *scope.due_after(nanoseconds(seconds_of(scope, seconds))), command, args, kwargs)
 
     def at(
         self, time: float | datetime.datetime, command: BoundCommand[..., Any], /, *args: Any, **kwargs: Any
     ) -> Timer:
         """Like `after`, but fire when `wall_time` reaches `time`, a timezone-aware `datetime` or a Unix timestamp."""
-        due, scope = _wall_time_of(time), self._core.scopes.in_command("a timer can be set")
-        return self._add_timer(scope, WALL_TIME, due, command, args, kwargs)
+        scope = self._core.scopes.in_command("a timer can be set")
+        return self._add_timer(scope, WALL_TIME, wall_time_of(scope, time), command, args, kwargs)
 
     def every(
         self,
-        seconds: float,
+        seconds: float | datetime.timedelta,
         command: BoundCommand[..., Any],
         /,
         *args: Any,
@@ -198,10 +193,11 @@ class Replicated(ProcessLocal):
         schedule, this returns that timer, so a process can set it at every start.
         """
         scope = self._core.scopes.in_command("a timer can be set")
+        seconds = seconds_of(scope, seconds)
         if not seconds >= _MIN_PERIOD_SECONDS:
             raise ValueError(f"the period of a timer must be at least {_MIN_PERIOD_SECONDS} seconds, not {seconds}")
         period = nanoseconds(seconds)
-        clock, due = scope.due_after(period) if first is None else (WALL_TIME, _wall_time_of(first))
+        clock, due = scope.due_after(period) if first is None else (WALL_TIME, wall_time_of(scope, first, period))
         return self._add_timer(scope, clock, due, command, args, kwargs, period)
 
     def _add_timer(

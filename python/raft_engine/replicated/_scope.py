@@ -26,6 +26,7 @@ class Scope:
         fit: How this release fits that state.
         unavailable: The fields that this release cannot use at present, with the reasons.
         is_open: False once the block has ended. A task that was created inside it may still have inherited the scope.
+        is_import: Whether the command is from a log of 1.0.0-rc.2.
         stamp: The revision, log time and wall time of the running command, or None if the state is read-only.
         method: The running command. A migration has none.
         client: The name of the client that made the call.
@@ -37,6 +38,7 @@ class Scope:
 
     is_open = True
     is_query = False
+    is_import = False
     stamp: tuple[int, int, int] | None = None
     method: Version | None = None
     client: str | None = None

@@ -1,5 +1,7 @@
 """The logs and snapshots of 1.0.0-rc.1 and rc.2. tests/compatibility compares the import with those releases."""
 
+import datetime
+
 import msgspec
 import pytest
 import raft_engine
@@ -76,6 +78,24 @@ def test_an_edited_command_has_another_digest():
             self.orders[name] = 2 * count
 
     assert replay(Edited(), *LOG) != DIGEST
+
+
+def test_logged_commands_set_timers_by_the_rules_of_rc_2():
+    class Scheduling(Shop):
+        @command
+        def mix_the_clocks(self) -> None:
+            self.at(self.now + 900, self.order, "accepted", 1)
+
+        @command
+        def pass_a_timedelta(self) -> None:
+            self.after(datetime.timedelta(hours=1), self.order, "failed", 1)
+
+    log = [
+        raft_engine.Command(revision, 1, 10**9, call_bytes(name), 1_900_000_000 * 10**9, version=1)
+        for revision, name in enumerate(["mix_the_clocks", "pass_a_timedelta"], 1)
+    ]
+    replay(shop := Scheduling(), *log)
+    assert [pending.arguments for pending in shop.pending_timers()] == [("accepted", 1)]
 
 
 def test_the_migrations_that_rc_2_has_run_are_recorded():

@@ -115,6 +115,42 @@ def test_a_wall_clock_timer_requires_a_time_zone(kitchen):
     assert when.timestamp() <= wall_time < time.time() + 1
 
 
+class Scheduling(Kitchen):
+    @command
+    def schedule(self, how: str) -> None:
+        quarter = datetime.timedelta(minutes=15)
+        {
+            "at log time": lambda: self.at(self.now + 900, self.forget),
+            "first at log time": lambda: self.every(60, self.forget, first=self.now + 900),
+            "after wall time": lambda: self.after(self.wall_time + 900, self.forget),
+            "at once": lambda: self.at(0, self.forget),
+            "an hour ago": lambda: self.at(self.wall_time - HOUR, self.forget),
+            "daily": lambda: self.every(24 * HOUR, self.forget, first=23 * HOUR),
+            "after timedelta": lambda: self.after(quarter, self.forget),
+            "every timedelta": lambda: self.every(quarter, self.forget),
+        }[how]()
+
+
+@pytest.mark.parametrize("how", ["at log time", "first at log time", "after wall time"])
+def test_a_time_of_the_wrong_clock_is_refused(how):
+    with Scheduling() as kitchen, pytest.raises(ValueError, match="looks like"):
+        kitchen.schedule(how)
+
+
+def test_a_time_in_the_past_is_accepted(cluster):
+    kitchen = open_shop(cluster, Scheduling, 1, cluster.addresses(1))
+    for how in ("at once", "an hour ago", "daily"):
+        kitchen.schedule(how, timeout=SECONDS)
+    until(lambda: [pending.timer for pending in kitchen.pending_timers()] == [3], "the first two timers")
+
+
+@pytest.mark.parametrize("how", ["after timedelta", "every timedelta"])
+def test_a_delay_can_be_a_timedelta(how):
+    with Scheduling() as kitchen:
+        kitchen.schedule(how)
+        assert [pending.due - kitchen.now for pending in kitchen.pending_timers()] == [pytest.approx(900)]
+
+
 def test_timers_are_set_only_in_commands(kitchen):
     with pytest.raises(raft_engine.NotInCommandError):
         kitchen.after(1, kitchen.ring, "a")
