@@ -34,6 +34,7 @@ from typing import Any, TypeVar
 from . import _native, recover
 from ._edge.bridge import Bridge, refuse_in_callback
 from ._edge.methods import call_for_effect, refuse_lazy_methods
+from ._rewind import rewind
 from ._snapshots import take_snapshot
 from ._workload import Feed, Generator, Workload, placeholder
 from .config import Config
@@ -310,7 +311,9 @@ def advance(instance: Replicated, seconds: float) -> None:
     instance._core.advance(seconds)
 
 
-def replay(directory: str | os.PathLike[str], create: Callable[[], _Instance]) -> _Instance:
+def replay(
+    directory: str | os.PathLike[str], create: Callable[[], _Instance], *, before: int | None = None
+) -> _Instance:
     """Replay the log of a real server, and return the state machine or object in its final state.
 
     Use this before an upgrade to check that a new version of your application can read the existing data. The directory
@@ -318,18 +321,23 @@ def replay(directory: str | os.PathLike[str], create: Callable[[], _Instance]) -
     Uncommitted entries are applied as well. If the application's version is higher than the group's, the state is then
     upgraded, which runs any pending migrations.
 
+    With `before`, a revision from `raftctl log`, the replay ends before that command and any that share its log entry,
+    and no further timers fire. This raises `RecoveryError` if the directory's history does not have that revision.
+
     Any exception that stops the state machine propagates to the caller. If the application does not reproduce a digest
     that a consistency check recorded after the last snapshot, this function raises `StoppedError`. It raises
     `SchemaError` if `raft_engine.open` would refuse a replicated object's class, or if its migration fails.
     """
     refuse_in_callback("replay")
     subject = _Subject(create)
-    _replay(directory, subject.machine, subject)
+    _replay(directory, subject.machine, subject, before)
     instance: _Instance = subject.instance
     return instance
 
 
-def _replay(directory: str | os.PathLike[str], machine: StateMachine, subject: _Subject) -> None:
+def _replay(
+    directory: str | os.PathLike[str], machine: StateMachine, subject: _Subject, before: int | None = None
+) -> None:
     """Replay a directory through `machine`, which is the state machine of `subject` or a wrapper around it."""
     with tempfile.TemporaryDirectory(prefix="raft-replay-") as scratch:
         copy = pathlib.Path(scratch, "data")
@@ -340,7 +348,9 @@ def _replay(directory: str | os.PathLike[str], machine: StateMachine, subject: _
             raise ValueError(f"{copy} has {len(found.groups)} groups: only directories with one group can be replayed")
 
         [group] = found.groups
-        if group.voters != (found.server,) or found.refused is not None:
+        if before is not None:
+            rewind(copy, group.group, before, os.fspath(directory))
+        elif group.voters != (found.server,) or found.refused is not None:
             last = (group.last_term, group.last_index)
             recover.recover(copy, cluster=found.cluster, server=found.server, group=group.group, last=last)
 
