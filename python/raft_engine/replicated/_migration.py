@@ -22,8 +22,9 @@ def migration(*, version: int, retires: Iterable[str] = ()) -> Callable[[Callabl
                 self.cents[sku] = round(price * 100)
             del old.prices
 
-    The optional second parameter has every field as it was before the migration, without needing its classes. A field
-    whose type has changed starts empty, and the migration must fill it from `old`. `del old.name` discards a field.
+    The optional second parameter has every field as it was before the migration. Its values have this release's
+    classes where possible, and are stand-ins otherwise. A field whose type has changed starts empty, and the migration
+    must fill it from `old`. `del old.name` discards a field.
 
     `version` must be higher than any that the class has used so far, or `open` refuses the release. Once the migration
     has run, releases with a lower version no longer start, so keep it under the same name, or as an empty method. If it

@@ -22,7 +22,7 @@ from ._fit import Fit
 from ._keys import ONLY_KEY
 from ._migration import Migration, migrations_of
 from ._names import names_in
-from ._values import count_defaults, hints_of
+from ._values import Successors, count_defaults, hints_of
 
 
 class Release:
@@ -85,6 +85,13 @@ class Release:
             methods = {each.key: each.signature() for each in self._methods if "." not in each.name or each.content}
             self._declared = Catalog(fields, methods, self.version)
         return self._declared
+
+    def successors(self, migration: Migration) -> Successors:
+        """Return the classes that can represent the previous release's values in a migration."""
+        kind = type(self.owner)
+        annotated = [kind, *(method.function for method in self._methods if "." not in method.name)]
+        hints = [hint for each in annotated for hint in hints_of(each).values()]
+        return Successors(kind, hints, migration.function)
 
     def first_catalog(self, version: int) -> Catalog:
         """Return the catalog of a new or imported state, which needs none of the migrations up to its version."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
@@ -18,7 +20,7 @@ from ._migration import Migration
 from ._release import Release, with_version
 from ._scope import Scope
 from ._sorted import previous_entries
-from ._values import quoted, unpack_described
+from ._values import convertible, hints_of, quoted, unpack_described, with_every_key
 
 
 def upgrade(release: Release, scope: Scope, to: int) -> None:
@@ -42,7 +44,7 @@ def _migrate(release: Release, scope: Scope, migration: Migration) -> None:
     }
     # Claimed items return to their queues, so that the migration sees them.
     _leases.end_all_in(view, converted | {_claims.CLAIMS + name for name in catalog.fields if migration.names(name)})
-    old = Previous(view.copy(), catalog, frozenset(own.keys() - converted))
+    old = Previous(view.copy(), catalog, frozenset(own.keys() - converted), _binder(release, migration))
 
     fields = {
         name: msgspec.structs.replace(field, is_shelved=name not in own) for name, field in catalog.fields.items()
@@ -57,7 +59,7 @@ def _migrate(release: Release, scope: Scope, migration: Migration) -> None:
     unavailable = {name: fit.unavailable.get(name, fit.conflicts[name]) for name in fit.conflicts}
     scope.refit(dataclasses.replace(fit, unavailable=unavailable, guarded=frozenset(own)))
     scope.migrated = set(converted)
-    with refusing_changes_in_place(scope):
+    with refusing_changes_in_place(scope), convertible.set({}):
         migration.function(release.owner, *([old] if migration.takes_old else []))
 
     if emptied := sorted(name for name in converted - old._discarded if not view.count(name)):
@@ -74,22 +76,40 @@ def _migrate(release: Release, scope: Scope, migration: Migration) -> None:
     write_catalog(view, msgspec.structs.replace(fit.merged, fields=fields, migrated=migrated))
 
 
+def _binder(release: Release, migration: Migration) -> Callable[[str, Declaration], Declaration]:
+    """Return a function that ties the recorded types of a field to the release's classes."""
+    successors = functools.cache(lambda: release.successors(migration))
+
+    def bind(name: str, field: Declaration) -> Declaration:
+        hint = hints_of(type(release.owner)).get(name)
+        types = {role: successors().bind(description, hint) for role, description in field.types.items()}
+        return msgspec.structs.replace(field, types=types)
+
+    return bind
+
+
 class Previous:
     """The fields as they were before a migration, as read-only built-in collections."""
 
-    __slots__ = ("__dict__", "_catalog", "_discarded", "_kept", "_view")
+    __slots__ = ("__dict__", "_bind", "_catalog", "_discarded", "_kept", "_view")
 
-    def __init__(self, view: View, catalog: Catalog, kept: frozenset[str]) -> None:
+    def __init__(
+        self, view: View, catalog: Catalog, kept: frozenset[str], bind: Callable[[str, Declaration], Declaration]
+    ) -> None:
         """`kept` are the fields that the new release continues to use as they are."""
         self._view = view
         self._catalog = catalog
         self._kept = kept
+        self._bind = bind
         self._discarded: set[str] = set()
 
     def __getattr__(self, name: str) -> Any:
         if name not in self._catalog.fields:
             raise AttributeError(f"the group has no field `{name}`, only {quoted(self._catalog.fields)}")
-        vars(self)[name] = contents = self._read(name, self._catalog.fields[name])
+        contents = self._read(name, self._bind(name, self._catalog.fields[name]))
+        if self._catalog.fields[name].kind in ("Dict", "Set"):
+            with_every_key(contents, self._view.count(name))
+        vars(self)[name] = contents
         return contents
 
     def __setattr__(self, name: str, value: Any) -> None:

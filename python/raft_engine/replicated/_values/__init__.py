@@ -15,10 +15,12 @@ from .markers import Json, Since
 from .nesting import MAX_NESTING
 from .order import order_of
 from .originals import Originals
-from .previous import ORIGINALS_OF_OLD, unpack_described
+from .previous import ORIGINALS_OF_OLD, unpack_described, with_every_key
 from .records import UnresolvedError, hints_of
 from .shape import Description, Packing, encode
 from .sortable import Sortable, write_prefix
+from .stand_ins import convertible
+from .successors import Successors
 
 __all__ = [
     "MAX_NESTING",
@@ -33,7 +35,9 @@ __all__ = [
     "Packing",
     "Since",
     "Sortable",
+    "Successors",
     "UnresolvedError",
+    "convertible",
     "count_defaults",
     "encode",
     "has_positions",
@@ -43,5 +47,6 @@ __all__ = [
     "quoted",
     "split",
     "unpack_described",
+    "with_every_key",
     "write_prefix",
 ]

@@ -95,7 +95,10 @@ def _key(described: Type) -> str:
 
 
 def merge(recorded: Description, own: Description, place: str, conflicts: list[Conflict]) -> Description:
-    """Return the union of two descriptions, in which the recorded one takes precedence. Adds to `conflicts`."""
+    """Return the union of two descriptions, and add to `conflicts`.
+
+    The recorded defaults take precedence. Names come from `own`, because a later migration finds classes by them.
+    """
     if recorded.keys() - own.keys() and own.keys() - recorded.keys():
         conflicts.append(Conflict(f"changes the type of `{place}` from `{_spell(recorded)}` to `{_spell(own)}`"))
 
@@ -110,8 +113,8 @@ def merge(recorded: Description, own: Description, place: str, conflicts: list[C
         for name in old.parts.keys() & new.parts.keys():
             inner = f"{place}.{name}" if old.kind in ("record", "row") else place
             parts[name] = merge(old.parts[name], new.parts[name], inner, conflicts)
-        members = old.members + [member for member in new.members if member not in old.members]
-        merged[key] = msgspec.structs.replace(old, parts=parts, members=members, defaults=new.defaults | old.defaults)
+        members = [member for member in old.members if member not in new.members] + new.members
+        merged[key] = msgspec.structs.replace(new, parts=parts, members=members, defaults=new.defaults | old.defaults)
     return merged
 
 

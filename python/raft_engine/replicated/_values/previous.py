@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sized
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 
 from .originals import Originals
 from .parser import SCALARS
 from .shape import Description, MismatchError, Type
-from .stand_ins import OldMember, OldRecord
 from .stored_json import unpack_json
 
 ORIGINALS_OF_OLD: ContextVar[Originals | None] = ContextVar("originals_of_old", default=None)
@@ -20,8 +20,14 @@ _SCALARS = {shape.name: shape for shape in SCALARS.values()}
 _FORMS: dict[str, Any] = {"record": dict, "row": list, "tuple": list, "sequence": list, "set": list, "flags": int}
 
 
+class Bound(Type):
+    """A recorded type. `make` creates a member from its value, or a record from its attributes and plain data."""
+
+    make: Any = None
+
+
 def unpack_described(description: Description, plain: Any, parents: tuple[Type, ...] = ()) -> Any:
-    """Return the value for stored plain data, with stand-ins for the application's classes."""
+    """Return the value for stored plain data, given a description from `Successors.bind`."""
     for described in description.values():
         outer = parents
         if described.kind == "parent":
@@ -29,6 +35,16 @@ def unpack_described(description: Description, plain: Any, parents: tuple[Type, 
         if _fits(described, plain):
             return _unpack(described, plain, (*outer, described))
     raise MismatchError(f"no release has recorded a type for {plain!r:.100}")
+
+
+def with_every_key[Keyed: Sized](contents: Keyed, stored: int) -> Keyed:
+    """Return a set or a dict, unless it has fewer keys than the `stored` number."""
+    if len(contents) != stored:
+        raise MismatchError(
+            "the stored data has keys or elements that this release's classes cannot tell apart: keep them distinct "
+            "until a migration has merged them"
+        )
+    return contents
 
 
 def _fits(described: Type, plain: Any) -> bool:
@@ -47,21 +63,21 @@ def _fits(described: Type, plain: Any) -> bool:
 
 
 def _unpack(described: Type, plain: Any, parents: tuple[Type, ...]) -> Any:
+    if described.kind in _SCALARS:
+        return _SCALARS[described.kind].unpack(plain)
+
     def part(name: str, item: Any) -> Any:
         return unpack_described(described.parts[name], item, parents) if name in described.parts else item
 
     match described.kind:
-        case "enum":
-            *aliases, name = (name for name, value in described.members if value == plain)
-            return OldMember(name, plain, tuple(aliases))
-        case "flags":
-            return OldMember("|".join(name for name, bits in described.members if bits and plain & bits == bits), plain)
         case "json":
             return unpack_json(plain, "old", ORIGINALS_OF_OLD.get())
+        case "enum" | "flags":
+            return cast(Bound, described).make(plain)
         case "sequence":
             return tuple(part("item", item) for item in plain)
         case "set":
-            return frozenset(part("item", item) for item in plain)
+            return with_every_key(frozenset(part("item", item) for item in plain), len(plain))
         case "tuple":
             return tuple(map(part, described.parts, plain))
         case "record" | "row":
@@ -72,5 +88,5 @@ def _unpack(described: Type, plain: Any, parents: tuple[Type, ...]) -> Any:
             }
             ignored = (".unset", described.tag and described.tag[0])
             attributes = {name: part(name, item) for name, item in (plain | absent).items() if name not in ignored}
-            return OldRecord.of(attributes, described.tag)
-    return _SCALARS[described.kind].unpack(plain)
+            return cast(Bound, described).make(attributes, plain)
+    raise AssertionError(f"`_fits` has accepted the kind {described.kind!r}")

@@ -17,7 +17,7 @@ import msgspec
 from .carriers import UNKNOWN, carry, is_carrier
 from .nesting import is_shallow
 from .shape import MismatchError, Packing, Shape, Type, encode
-from .stand_ins import OldRecord
+from .stand_ins import OldRecord, as_stand_in
 
 Default = Callable[[], Any] | None
 """Returns an attribute's default, if it has one."""
@@ -164,10 +164,10 @@ class Record(Shape):
 
     def pack(self, value: Any, packing: Packing) -> Any:
         unknown = None
-        if type(value) is OldRecord:
-            value = self._converted(value)
-        elif type(value) is not self.kind and not is_carrier(value, self.kind):
-            raise self.mismatch(value)
+        if type(value) is not self.kind and not is_carrier(value, self.kind):
+            if not isinstance(old := as_stand_in(value), OldRecord):
+                raise self.mismatch(value)
+            value = self._converted(old)
         if type(value) is not self.kind or not self._names.issuperset(getattr(value, "__dict__", ())):
             self._refuse_undeclared(value)
             unknown = getattr(value, UNKNOWN, None)

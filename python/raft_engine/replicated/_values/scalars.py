@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import decimal
 import enum
-import functools
-import operator
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
 
+from .old_members import OldMember
 from .shape import MismatchError, Packing, Shape, Type, name_of
-from .stand_ins import OldMember
+from .stand_ins import as_stand_in
 
 MIN_INT, MAX_INT = -(1 << 63), (1 << 64) - 1
 
@@ -163,9 +162,8 @@ class Choice(Shape):
         return [_Members(kind) if issubclass(kind, enum.Enum) else Scalar(kind) for kind in classes]
 
     def pack(self, value: Any, packing: Packing) -> Any:
-        if type(value) is OldMember:
-            equal = [choice for choice in self._choices.values() if value == choice]
-            value = max(equal, key=lambda choice: choice.name == value.name, default=value)
+        if type(value) not in self.classes and type(old := as_stand_in(value)) is OldMember:
+            value = _converted(old, self)
         plain = _plain_of(value)
         if type(value) not in self.classes or type(self.unpack(plain)) is not type(value):
             raise self.mismatch(value)
@@ -194,10 +192,21 @@ class _Members(Shape):
             single_bits = sum({bits for _, bits in members if bits.bit_count() == 1})
             members = [(name, bits) for name, bits in members if bits.bit_count() == 1 or bits & ~single_bits]
         members = [(name, value) for name, value in members if type(value) in _CHOICE_FORMS]
-        return Type("flags" if issubclass(self._kind, enum.Flag) else "enum", self._kind.__name__, members=members)
+        described = Type("flags" if issubclass(self._kind, enum.Flag) else "enum", self._kind.__name__, members=members)
+        if issubclass(self._kind, (int, str, bytes)):
+            described.mixin = "repr" if issubclass(self._kind, enum.ReprEnum) else "value"
+        return described
 
 
 _CHOICE_FORMS = (type(None), bool, int, str, bytes)
+
+
+def _converted(old: OldMember, shape: Shape) -> enum.Enum:
+    """Return the member that corresponds to one of the previous release."""
+    for kind in shape.classes:
+        if issubclass(kind, enum.Enum) and (member := old.member_of(kind)) is not None:
+            return member
+    raise MismatchError(f"`{shape.name}` has no member {old.name}: choose the new value explicitly")
 
 
 def _plain_of(choice: Any) -> Any:
@@ -225,10 +234,8 @@ class Flags(Shape):
         return [_Members(self._kind)]
 
     def pack(self, value: Any, packing: Packing) -> Any:
-        if type(value) is OldMember and all(name in self._kind.__members__ for name in value.name.split("|") if name):
-            value = functools.reduce(
-                operator.or_, (self._kind[name] for name in value.name.split("|") if name), self._kind(0)
-            )
+        if type(value) not in self.classes and type(old := as_stand_in(value)) is OldMember:
+            value = _converted(old, self)
         if type(value) is not self._kind:
             raise self.mismatch(value)
         return self.unpack(value.value).value

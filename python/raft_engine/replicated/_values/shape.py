@@ -33,12 +33,13 @@ class Type(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         kind: The name of a scalar class, or a word such as "enum" or "record".
-        name: The name of the application's class, for messages.
+        name: The name of the application's class, for messages and migrations.
         parts: The descriptions of attributes, positions or items.
         members: The name and value of each member of an enum.
         defaults: The encoded default of each attribute that has one.
         tag: The key and value that identify a tagged Struct.
         depth: For the kind "parent", how many levels up the class is that this one refers back to.
+        mixin: "value" if an enum's members equal their values, and "repr" if they also print like them.
     """
 
     kind: str
@@ -48,6 +49,7 @@ class Type(msgspec.Struct, omit_defaults=True):
     defaults: dict[str, bytes] = {}
     tag: tuple[str, str | int] | None = None
     depth: int = 0
+    mixin: str = ""
 
 
 Description = dict[str, Type]
