@@ -134,8 +134,8 @@ class Machine(StoreMachine):
         self, commands: Sequence[Command], report: Callable[[Command, BaseException], Failure]
     ) -> list[Evaluated | Failure]:
         """Run commands on a copy of the state. Return the effect and result of each, or a report of its exception."""
-        view, outcomes = self.store.view(), list[Evaluated | Failure]()
-        is_prepared = False
+        outcomes: list[Evaluated | Failure] = []
+        view, is_prepared = self.store.view(), False
         with self._scopes.enter(Scope(view, self._release.fit(view))) as scope:
             for command in commands:
                 scope.begin(stamp := command._stamp, command.client)

@@ -23,10 +23,14 @@ _FIXED_SIZES = {0xCA: 4, 0xCB: 8, **{first + size: 1 << size for first in (0xCC,
 _FIXED_SIZES.update({0xD4 + size: 1 + (1 << size) for size in range(5)})
 _BYTES = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xC7: 1, 0xC8: 2, 0xC9: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
 _ITEMS = {0xDC: 2, 0xDD: 4, 0xDE: 2, 0xDF: 4}
+_NOT_CONTAINERS = bytes(first for first in range(256) if first not in _ITEMS and not 0x80 < first < 0xA0)
 
 
 def is_shallow(encoded: memoryview) -> bool:
     """Return whether a value's depth is at most `MAX_NESTING`. Unlike decoding, this does not recurse."""
+    if len(bytes(encoded).translate(None, _NOT_CONTAINERS)) <= MAX_NESTING:
+        return True  # Too few bytes could begin a container.
+
     missing = [1]  # The number of items remaining in each open array or map.
     at = 0
     while missing:

@@ -6,10 +6,11 @@ from collections.abc import Callable
 from typing import Any
 
 from .originals import Originals
-from .read_only import read_only
+from .read_only import READ_ONLY, read_only
 from .shape import MismatchError, Packing, Shape, Type, name_of
 
 _SCALARS = frozenset({type(None), bool, int, float, str})
+_ALREADY_VALID = frozenset({type(None), *READ_ONLY.values()})
 
 
 class StoredJson(Shape):
@@ -32,6 +33,8 @@ class StoredJson(Shape):
         return Type("json", self.name)
 
     def pack(self, value: Any, packing: Packing) -> Any:
+        if type(value) in _ALREADY_VALID and not packing.sorts_dicts:
+            return value
         plain = self._mutable.pack(value, packing)
         if (originals := self.originals()) is not None:
             originals.add_stored(self.place, value)
