@@ -10,7 +10,7 @@ from .._edge.requests import running_loop
 from ..errors import AbortedError, LockLostError, RequestTimeoutError
 from ._holding import Held
 from ._steps import Blocking, Steps, run_blocking
-from ._waiting import Attempt, CannotProceedError
+from ._waiting import TRANSIENT_ERRORS, Attempt, CannotProceedError
 
 if TYPE_CHECKING:
     from ._core import Core
@@ -71,7 +71,11 @@ class Claim[Item](Held):
         await self._rely_on(steps, token, attempt)
         stored = bytearray(first)
         while len(stored) < size:
-            if not (piece := await steps.ask(f"{self._field}.piece", self._owner, len(stored), timeout=self._ttl)):
+            try:
+                piece = await steps.ask(f"{self._field}.piece", self._owner, len(stored), timeout=self._ttl)
+            except TRANSIENT_ERRORS as error:  # The group has been unavailable for the whole TTL.
+                raise self._lost_error() from error
+            if not piece:
                 raise self._lost_error()
             stored += piece
         self.item = self._decode(bytes(stored))

@@ -9,7 +9,14 @@ import msgspec
 
 from .._edge.deadline import Deadline
 from .._native import Holder
-from ..errors import AbortedError, BootstrappingError, NotLeaderError, RequestTimeoutError, UnavailableError
+from ..errors import (
+    AbortedError,
+    BootstrappingError,
+    NotLeaderError,
+    OverloadedError,
+    RequestTimeoutError,
+    UnavailableError,
+)
 from ._command import Call, decode_call
 from ._exceptions import MUST_WAIT
 from ._steps import Steps
@@ -18,6 +25,8 @@ from ._values import encode
 
 TRANSIENT_ERRORS = (BootstrappingError, NotLeaderError, RequestTimeoutError, UnavailableError)
 """The errors that one round of a waiting query can raise while there is no leader."""
+
+_ASK_AGAIN = (AbortedError, OverloadedError, *TRANSIENT_ERRORS)
 
 CONFIDENT = 4
 """After this many calls in a row have not had to wait, the next one is proposed without asking."""
@@ -79,7 +88,7 @@ async def propose_when_ready(steps: Steps, data: bytes, habit: Habit, deadline: 
                 usual = steps.core.rank() * _HESITATION_SECONDS if habit.hesitation is None else habit.hesitation
                 if (pause := deadline.at_most(max(hesitation, usual))) > 0:
                     await steps.sleep(pause)
-                    if not (await _ask(steps, call, None, attempt.patience))[0]:
+                    if not await _is_still_turn(steps, call, attempt.patience):
                         continue
 
             if (result := await _propose(steps, call, deadline, attempt)) != MUST_WAIT:
@@ -118,11 +127,18 @@ async def _await_turn(steps: Steps, call: Call, deadline: Deadline, patience: fl
                 raise _cannot_proceed(call)
         except CannotProceedError:
             raise
-        except (AbortedError, *TRANSIENT_ERRORS):
+        except _ASK_AGAIN:
             if deadline.is_over() and patience_left.is_over():
                 raise
             await steps.sleep(_HESITATION_SECONDS)
         has_waited = True
+
+
+async def _is_still_turn(steps: Steps, call: Call, patience: float) -> bool:
+    try:
+        return (await _ask(steps, call, None, patience))[0]
+    except _ASK_AGAIN:
+        return False
 
 
 async def _ask(steps: Steps, call: Call, wait_seconds: float | None, patience: float) -> tuple[bool, bool]:

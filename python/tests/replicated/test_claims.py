@@ -26,7 +26,7 @@ from raft_engine import (
     migration,
     query,
 )
-from raft_engine.replicated import _leases
+from raft_engine.replicated import _leases, _waiting
 from raft_engine.testing import advance, simulate
 from support import started
 
@@ -173,6 +173,22 @@ def test_the_item_of_a_dead_consumer_returns_but_not_that_of_one_that_has_exited
     dying.kill()
     with jobs.plain.claim(timeout=SECONDS) as claim:
         assert (claim.item, claim.deliveries) == (2, 2)
+
+
+@pytest.mark.parametrize("error", [raft_engine.UnavailableError, raft_engine.OverloadedError])
+def test_a_waiter_outlasts_a_failure_of_each_of_its_queries(monkeypatch, error):
+    jobs, ask, failed = Jobs(), _waiting._ask, set()
+    jobs.submit(1)
+    jobs._core._habits["plain.claim_next"].hesitation = 0.001
+
+    async def fail_once(steps, call, wait_seconds, patience):
+        if wait_seconds not in failed:
+            failed.add(wait_seconds)
+            raise error("for the test")
+        return await ask(steps, call, wait_seconds, patience)
+
+    monkeypatch.setattr(_waiting, "_ask", fail_once)
+    assert (jobs.plain.get(timeout=None), len(failed)) == (1, 2)
 
 
 def test_a_client_without_a_timeout_waits_for_members_that_are_down(cluster):
