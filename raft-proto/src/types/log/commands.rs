@@ -35,7 +35,7 @@ impl CommandsBuilder {
     /// placed in a separate entry.
     pub const MAX_BYTES: usize = 96 << 10;
 
-    /// Maximum number of session commands in an entry that will be evaluated. An urgent command waits for whole entries.
+    /// Maximum number of session commands in an entry that is evaluated. An urgent command waits for whole entries.
     pub const MAX_EVALUATED: usize = 64;
 
     /// Returns the number of bytes that a command adds to an entry.
