@@ -49,6 +49,7 @@
  * |                            |            | leader, or "off"                                                        |
  * | forwarding                 | on         | "on" forwards requests to the leader; "off" only reports the leader     |
  * | forward_bytes              | 8388608    | limit on pending forwarded proposals; further proposals are rejected    |
+ * | callback_threads           | 1          | how many groups can run their callbacks at the same time, at most 256   |
  * | upgrade_after_ms           | 259200000  | delay before upgrading to a format that all members support, or "off"   |
  * | version_limit              | off        | maximum state machine version that any group upgrades to                |
  * | log_level                  | info       | minimum level for raft_config_set_log: "error", "warning" or "info"     |

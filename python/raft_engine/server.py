@@ -86,7 +86,8 @@ class Server(ProcessLocal):
         """
         refuse_greenlets()
         values = {key: str(value) for key, value in (settings or {}).items()}
-        if (dispatch := values.pop("dispatch", "host")) not in ("host", "threaded"):
+        usual = "host" if values.get("callback_threads", "1") == "1" else "threaded"
+        if (dispatch := values.pop("dispatch", usual)) not in ("host", "threaded"):
             raise ConfigError(f"dispatch must be host or threaded, not {dispatch!r}")
 
         is_threaded = dispatch == "threaded"

@@ -19,6 +19,7 @@ mod named;
 mod operators;
 mod outcomes;
 mod poll_mode;
+mod pool;
 mod refusals;
 mod releases;
 mod results;

@@ -31,13 +31,14 @@ use crate::os::clock::Clock;
 use crate::os::sync::{Condvar, Mutex, lock, wait};
 use crate::os::sys;
 use crate::requests::responder::Waiter;
-use crate::runtime::dispatch::{Dispatcher, Queue, dispatch};
+use crate::runtime::dispatch::{Announcer, Dispatcher, Queue, dispatch};
 use crate::runtime::event_loop::{EventLoop, WAKER};
 use crate::runtime::host::Host;
 use crate::runtime::input::{Input, Start};
 use crate::runtime::machine::MachineResources;
 use crate::runtime::ownership::Ownership;
 use crate::runtime::poll::{Polled, Poller};
+use crate::runtime::pool::{Lanes, Pool};
 use crate::runtime::shared::{LoopWaker, Shared};
 use crate::runtime::signal::Signal;
 use crate::runtime::snapshot_threads::SnapshotThreads;
@@ -87,6 +88,7 @@ struct Open {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     poller: Arc<Poller>,
+    pool: Arc<Pool>,
     /// One credentials watcher for each encrypted port.
     watches: Vec<(Port, Arc<Watch>)>,
     /// The groups that had a snapshot when the server was opened, and therefore do not need a backup.
@@ -139,7 +141,8 @@ impl Server {
         let endpoint = open_log(&config, directory)?;
         config.settings.paused_timers = endpoint.paused_timers().to_vec();
         let stored_groups = endpoint.groups_with_snapshots();
-        let event_loop = assemble(&config, directory, clock, endpoint, (listener, for_clients))?;
+        let pool = Arc::new(Pool::new(config.callback_threads - 1));
+        let event_loop = assemble(&config, directory, clock, endpoint, (listener, for_clients), &pool)?;
         let (shared, queue) = (event_loop.shared.clone(), event_loop.queue.clone());
         let lifecycle = Mutex::new(Lifecycle::Open { threads: Vec::new(), directory_lock: directory_lock.clone() });
 
@@ -157,6 +160,7 @@ impl Server {
             shared: shared.clone(),
             queue: queue.clone(),
             poller,
+            pool: pool.clone(),
             watches,
             stored_groups,
             lifecycle,
@@ -167,6 +171,12 @@ impl Server {
         let server = Self { handle: Arc::new(Handle { open: open.clone() }) };
         for (_, watch) in &open.watches {
             open.join_at_close(watch.start().map_err(OpenError::system("starting the raft-tls thread"))?);
+        }
+
+        for _ in 0..pool.threads() {
+            let (pool, shared) = (pool.clone(), shared.clone());
+            let thread = sys::spawn("raft-callback", move || pool.serve(&shared));
+            open.join_at_close([thread.map_err(OpenError::system("starting a thread"))?]);
         }
 
         let ownership = Arc::new(Ownership::new(Box::new(event_loop)));
@@ -397,6 +407,7 @@ impl Open {
     fn begin_close(&self) {
         self.shared.inbox.close(Input::Close);
         self.queue.close();
+        self.pool.begin_close();
         for (_, watch) in &self.watches {
             watch.stop();
         }
@@ -421,17 +432,19 @@ impl Open {
 
         // The event loop queues its final work before it exits, and the other threads exit when the loop or the queue
         // closes. The snapshot threads are joined when the last dispatcher is dropped.
-        let (mut dispatcher, mut left) = self.queue.take_last();
+        let (dispatcher, mut left) = self.queue.take_last();
         self.poller.begin_close(shared);
         for thread in threads {
             let _ = thread.join();
         }
 
         left.extend(self.queue.take_left());
-        if let Err(defect) = caught(|| dispatcher.close(left, shared)) {
-            debug_assert!(false, "closing {defect}");
+        let lanes = self.pool.lanes();
+        for (mut dispatcher, left) in std::iter::once((dispatcher, left)).chain(lanes.iter().map(|it| it.take_last())) {
+            if let Err(defect) = caught(|| dispatcher.close(left, shared)) {
+                debug_assert!(false, "closing {defect}");
+            }
         }
-        drop(dispatcher);
         self.poller.close(shared);
 
         shared.end();
@@ -466,6 +479,7 @@ fn assemble(
     clock: Clock,
     endpoint: Endpoint,
     (listener, for_clients): (Listener, Option<Listener>),
+    pool: &Arc<Pool>,
 ) -> Result<EventLoop, OpenError> {
     let poll = Poll::new().map_err(OpenError::system("creating a poller"))?;
     let waker = mio::Waker::new(poll.registry(), WAKER).map_err(OpenError::system("creating a waker"))?;
@@ -491,21 +505,16 @@ fn assemble(
     let crash_records = Arc::new(CrashRecords::open(directory.clone()));
     let for_snapshots = inbox.clone();
     let report: SendReport = Arc::new(move |input| for_snapshots.report(input));
-    let snapshots = match config.dispatch {
-        Dispatch::Host => [(); 2].map(|()| SnapshotWriter::here(report.clone())),
-        Dispatch::Threaded => {
-            let started = SnapshotThreads::start(report);
-            let threads = Arc::new(started.map_err(OpenError::system("starting the raft-snapshot thread"))?);
-            [threads.clone(), threads].map(SnapshotWriter::Threads)
-        }
+    let threads = (config.dispatch == Dispatch::Threaded).then(|| SnapshotThreads::start(report.clone())).transpose();
+    let threads = threads.map_err(OpenError::system("starting the raft-snapshot thread"))?.map(Arc::new);
+    let (directory, records) = (directory.clone(), crash_records.clone());
+    let resources = move || MachineResources {
+        directory: directory.clone(),
+        snapshots: threads.clone().map_or_else(|| SnapshotWriter::here(report.clone()), SnapshotWriter::Threads),
+        crash_records: records.clone(),
     };
-    let [called, polled] = snapshots.map(|snapshots| {
-        Dispatcher::new(MachineResources {
-            directory: directory.clone(),
-            snapshots,
-            crash_records: crash_records.clone(),
-        })
-    });
+    let (called, polled) = (Dispatcher::new(resources()), Dispatcher::new(resources()));
+    let lanes = (pool.threads() > 0).then(|| Lanes::new(pool.clone(), resources));
 
     let signal = Arc::new(Signal::new().map_err(OpenError::system("creating a file descriptor"))?);
     let status = ServerStatus {
@@ -523,12 +532,12 @@ fn assemble(
         queued_bytes: 0,
     };
 
-    let announcer = (config.dispatch == Dispatch::Host).then(|| signal.clone());
+    let announcer = if config.dispatch == Dispatch::Host { Announcer::Host(signal.clone()) } else { Announcer::Loop };
     let queue = Arc::new(WorkQueue::new(Box::new(called), announcer));
     let poller = Arc::new(Poller::new(polled, signal.clone()));
     let shared = Arc::new(Shared::new(inbox, signal, config, status, clock));
     shared.pause_crashing_timers(crash_records.take_crashing_timers());
-    Ok(EventLoop::new(endpoint, clock, poll, shared, (queue, poller), sockets, disk))
+    Ok(EventLoop::new(endpoint, clock, poll, shared, (queue, poller, lanes), sockets, disk))
 }
 
 #[cfg(test)]

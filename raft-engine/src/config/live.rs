@@ -38,6 +38,7 @@ impl Config {
             }
             "segment_bytes" => "log segments are preallocated with this size. Restart the server with the new value",
             "forwarding" | "dispatch" => "pending requests rely on it. Restart the server with the new value",
+            "callback_threads" => "the threads start with the server. Restart the server with the new value",
             "replace_after_ms" if !self.authenticates_names() => {
                 "automatic replacement is disabled because this server does not authenticate peer names"
             }

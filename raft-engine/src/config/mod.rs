@@ -60,7 +60,7 @@ pub enum ConfigError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Dispatch {
-    /// Callbacks run on the engine's threads, one at a time.
+    /// Callbacks run on the engine's threads.
     #[default]
     Threaded,
     /// Callbacks run on the application's threads, inside [`Server::dispatch`](crate::Server::dispatch).
@@ -105,6 +105,10 @@ pub struct Config {
     /// applications set this by name, whereas Rust applications assign the `Config` field. In Python, the default is
     /// `host`, which means the `raft-dispatch` thread.
     pub dispatch: Dispatch,
+    /// How many of the server's groups can run their callbacks at the same time, at most 256. The callbacks of one
+    /// group still run one at a time. Above 1, any data that the state machines share needs a lock, and `dispatch` must
+    /// be `threaded`, which then is also the default in Python.
+    pub callback_threads: usize,
     /// Where unencrypted peer connections are allowed. Without a secret or certificates, `loopback` allows connections
     /// only within this machine, and `anywhere` also allows connections to other machines. With a secret or
     /// certificates, `migrate` also allows connections to servers that do not have credentials yet.
@@ -132,6 +136,8 @@ pub struct Config {
 /// An upper bound on the overhead that the queue charges for an entry's header and session, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 4096;
 
+const MAX_CALLBACK_THREADS: usize = 256;
+
 impl Config {
     /// Creates a configuration with the default settings. A relative `data_dir` is resolved immediately.
     pub fn new(cluster: impl Into<String>, id: u64, data_dir: impl Into<PathBuf>, listen: impl Into<String>) -> Self {
@@ -142,6 +148,7 @@ impl Config {
             data_dir: std::path::absolute(&data_dir).unwrap_or(data_dir),
             listen: listen.into(),
             dispatch: Dispatch::default(),
+            callback_threads: 1,
             plaintext: Plaintext::default(),
             settings: default_settings(),
             log: None,
@@ -257,6 +264,12 @@ impl Config {
                 settings.election_timeout.as_millis(),
                 settings.heartbeat_interval.as_millis()
             ));
+        }
+        if !(1..=MAX_CALLBACK_THREADS).contains(&self.callback_threads) {
+            return conflict(format!("callback_threads must be between 1 and {MAX_CALLBACK_THREADS}"));
+        }
+        if self.callback_threads > 1 && self.dispatch != Dispatch::Threaded {
+            return conflict("callback_threads above 1 requires dispatch=threaded".into());
         }
         if settings.is_witness && self.client_listen.is_some() {
             return conflict("a witness does not serve clients: remove `client_listen`".into());

@@ -17,8 +17,8 @@ const LEVELS: [(&str, LogLevel); 3] =
     [("error", LogLevel::Error), ("warning", LogLevel::Warning), ("info", LogLevel::Info)];
 
 /// Returns each setting's name and field, in the order in which they are shown to operators.
-pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 38] {
-    let Config { id, settings, log_level, .. } = config;
+pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 39] {
+    let Config { id, settings, log_level, callback_threads, .. } = config;
     [
         ("election_timeout_ms", Field::Time(&mut settings.election_timeout)),
         ("heartbeat_ms", Field::Time(&mut settings.heartbeat_interval)),
@@ -61,6 +61,7 @@ pub(super) fn fields(config: &mut Config) -> [(&'static str, Field<'_>); 38] {
         ("revoked_clients", Field::Clients(&mut settings.revoked_clients, &mut settings.readmitted_clients)),
         ("max_client_connections", Field::Count(&mut settings.max_client_connections)),
         ("max_client_bytes", Field::MemorySize(&mut settings.max_client_bytes)),
+        ("callback_threads", Field::Count(callback_threads)),
     ]
 }
 

@@ -85,6 +85,7 @@ pub(crate) struct GroupCounters {
     campaigns: AtomicU64,
     leader_changes: AtomicU64,
     snapshots: AtomicU64,
+    callback_ns: AtomicU64,
     pub(crate) commit: Histogram,
     growth: Mutex<Growth>,
 }
@@ -100,6 +101,10 @@ impl GroupCounters {
 
     pub(crate) fn applied(&self, commands: usize) {
         self.applied.fetch_add(commands as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn called(&self, took: Duration) {
+        self.callback_ns.fetch_add(took.as_nanos() as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn count_event(&self, event: &HostEvent) {
@@ -141,6 +146,7 @@ impl GroupCounters {
             leader_changes: load(&self.leader_changes),
             snapshots: load(&self.snapshots),
             snapshot_lag_entries: status.last_index.saturating_sub(status.snapshot_index),
+            callback_time: Duration::from_nanos(load(&self.callback_ns)),
             commit: self.commit.read(),
             followers: followers.collect(),
         }
@@ -219,6 +225,8 @@ pub struct GroupMetrics {
     pub snapshots: u64,
     /// The number of entries after the latest snapshot.
     pub snapshot_lag_entries: u64,
+    /// The time that the state machine has spent in callbacks, except for completions, events and writing snapshots.
+    pub callback_time: Duration,
     /// The time from when the engine accepts a local proposal until it is committed.
     pub commit: Latencies,
     /// The replication lag of every other member. Only the leader reports this.
@@ -329,6 +337,11 @@ impl fmt::Display for Metrics {
         page.head("health", "gauge", "Always 1. The `state` label gives the health of this member.")?;
         for group in groups {
             page.line("health", &format!("group=\"{}\",state=\"{}\"", group.id, group.health), 1)?;
+        }
+
+        page.head("callback_seconds_total", "counter", "Time that the state machine has spent in callbacks.")?;
+        for group in groups {
+            page.line("callback_seconds_total", &format!("group=\"{}\"", group.id), group.callback_time.as_secs_f64())?;
         }
 
         page.head("commit_seconds", "histogram", "Time from proposal to commit, on the proposing server.")?;

@@ -2,7 +2,8 @@
 //! have work take [turns](Turn).
 //!
 //! A server has two [`Dispatcher`]s. One holds the callback-based state machines, which are called by whichever thread
-//! takes that dispatcher from the [`Queue`]. The other holds the groups in poll mode (`poll.rs`).
+//! takes that dispatcher from the [`Queue`]. The other holds the groups in poll mode (`poll.rs`). With a
+//! thread pool, further groups have one each (`pool.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,13 +15,13 @@ use raft_proto::types::{Entry, GroupId, Time, Trim};
 use super::host::Ready;
 use super::input::Input;
 use super::machine::{Machine, MachineResources};
+use super::pool::Place;
 use super::shared::Shared;
 use super::signal::Signal;
 use super::snapshots;
 use super::work::{ApplyBudget, Work};
-use super::work_queue::{Taken, WorkQueue};
+use super::work_queue::{Announce, Taken, WorkQueue};
 use crate::callback::caught;
-use crate::config::Dispatch;
 
 /// A sleeping loop is woken each time this many bytes have been applied. It does not need to know sooner, because the
 /// endpoint allows four times as much to be outstanding.
@@ -35,7 +36,32 @@ const FIRST_COMMANDS: usize = 16;
 const MAX_OVERTIME: Duration = Duration::from_millis(100);
 
 /// The queue from the event loop to the dispatching thread.
-pub(crate) type Queue = WorkQueue<Work, Box<Dispatcher>, Option<Arc<Signal>>>;
+pub(crate) type Queue = WorkQueue<Work, Box<Dispatcher>, Announcer>;
+
+/// Who learns that a queue has work for which no thread is waiting.
+pub(crate) enum Announcer {
+    /// Nobody needs to, because the loop's threads look for it.
+    Loop,
+    /// The application, which polls a descriptor.
+    Host(Arc<Signal>),
+    Pool(Place),
+}
+
+impl Announcer {
+    fn place(&self) -> Option<&Place> {
+        if let Self::Pool(place) = self { Some(place) } else { None }
+    }
+}
+
+impl Announce for Announcer {
+    fn announce(&self, has_work: bool) {
+        match self {
+            Self::Loop => (),
+            Self::Host(signal) => signal.announce(has_work),
+            Self::Pool(place) => place.announce(has_work),
+        }
+    }
+}
 
 /// Owns a set of state machines and routes work to them.
 pub(crate) struct Dispatcher {
@@ -49,6 +75,8 @@ pub(crate) struct Dispatcher {
     pub(super) ended: Vec<Ready>,
     /// The number of bytes applied since the loop was last woken to learn of the progress.
     unreported_bytes: usize,
+    /// Whether other dispatchers may have to wait for this one's thread.
+    is_crowded: bool,
 }
 
 /// The server is closing, so no more work is dispatched.
@@ -100,7 +128,7 @@ pub(crate) fn execute(
 
     dispatcher.notify_loop(shared);
     let work = dispatcher.scheduled.front().map(|_| Work::Continue).into_iter().collect();
-    if queue.give_back(dispatcher, work) && shared.dispatch == Dispatch::Threaded {
+    if queue.give_back(dispatcher, work) && matches!(queue.announcer(), Announcer::Loop) {
         // The loop may have checked for work while this thread held the dispatcher.
         shared.inbox.wake();
     }
@@ -110,7 +138,7 @@ pub(crate) fn execute(
 impl Dispatcher {
     pub(crate) fn new(resources: MachineResources) -> Self {
         let (machines, scheduled, turn, ended) = Default::default();
-        Self { resources, machines, scheduled, turn, ended, unreported_bytes: 0 }
+        Self { resources, machines, scheduled, turn, ended, unreported_bytes: 0, is_crowded: false }
     }
 
     /// Accepts `work` and runs callbacks until none is left or the budget is exhausted. Counts what it has done in
@@ -127,6 +155,8 @@ impl Dispatcher {
         let (commands, mut until, mut intake) = (budget.commands.max(1), now + budget.time, Turn::begin(now));
         let first_commands = if until == Time::NEVER { usize::MAX } else { FIRST_COMMANDS };
         let mut max_commands = first_commands;
+        let place = queue.announcer().place();
+        self.is_crowded = place.is_some_and(Place::is_crowded);
         self.accept(work, shared);
 
         while let Some(group) = self.next_group(now, shared) {
@@ -149,6 +179,9 @@ impl Dispatcher {
             }
             if intake.pass(now) {
                 self.notify_loop(shared);
+                if place.is_some_and(Place::has_rival) {
+                    break;
+                }
                 let Some(more) = queue.take_more() else { break };
                 if !more.is_empty() {
                     until = until.min(now + MAX_OVERTIME);
@@ -201,8 +234,9 @@ impl Dispatcher {
 
     /// Passes a group's backlog to its executor, and then either processes one other item or looks for a task.
     pub(super) fn step(&mut self, group: GroupId, shared: &Shared) -> Step {
-        let mut step = Step::Nothing;
+        let (mut step, is_sharing) = (Step::Nothing, self.is_crowded || self.machines.len() > 1);
         while let Some(machine) = self.machines.get_mut(&group) {
+            machine.set_sharing(is_sharing);
             let work = if step == Step::Nothing || matches!(machine.backlog.front(), Some(Work::Execute { .. })) {
                 machine.next_work()
             } else {

@@ -24,6 +24,7 @@ use super::input::{Input, RetryPolicy, Start, StartAnswer};
 use super::linger::Linger;
 use super::overlap::Overlap;
 use super::poll::Poller;
+use super::pool::Lanes;
 use super::shared::{Shared, Stream};
 use super::submission::Rejection;
 use super::work::Work;
@@ -64,6 +65,8 @@ pub(crate) struct EventLoop {
     pub(crate) shared: Arc<Shared>,
     pub(crate) queue: Arc<Queue>,
     pub(crate) poller: Arc<Poller>,
+    /// Present if the server has a thread pool.
+    lanes: Option<Lanes>,
     sockets: Ports,
     pub(super) disk: Disk,
     requests: OpenRequests,
@@ -119,7 +122,7 @@ impl EventLoop {
         clock: Clock,
         poll: Poll,
         shared: Arc<Shared>,
-        (queue, poller): (Arc<Queue>, Arc<Poller>),
+        (queue, poller, lanes): (Arc<Queue>, Arc<Poller>, Option<Lanes>),
         sockets: Ports,
         disk: Disk,
     ) -> Self {
@@ -131,6 +134,7 @@ impl EventLoop {
             shared,
             queue,
             poller,
+            lanes,
             sockets,
             disk,
             requests: OpenRequests::new(),
@@ -588,6 +592,9 @@ impl EventLoop {
         for (group, completions) in self.stream.take().into_iter().filter(|(_, batch)| !batch.is_empty()) {
             self.shared.will_deliver(completions.len());
             self.work_of(group).push(Work::Complete { group, completions });
+        }
+        if let Some(lanes) = &mut self.lanes {
+            lanes.distribute(&mut self.work);
         }
         if !self.work.is_empty() {
             self.queue.push(self.work.drain(..));

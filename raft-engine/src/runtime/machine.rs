@@ -82,7 +82,7 @@ pub(crate) struct Machine {
     current: Option<Current>,
     /// The group version that the application knows. It is told first if the current task has another one.
     known_version: Option<Version>,
-    /// When the current part of a batch became ready for the application.
+    /// When the current task, or part of a batch, became ready for the application.
     ready_at: Time,
     outlet: Outlet,
     /// The source of the first snapshot, until a snapshot has been restored.
@@ -148,6 +148,11 @@ impl Machine {
     /// Returns whether the executor has no tasks, or cannot continue until the group is resumed.
     pub(crate) fn is_idle(&self) -> bool {
         self.executor.is_idle() || matches!(self.current, Some(Current::Unopened(_)))
+    }
+
+    /// Sets whether other groups may have to wait for this one's callbacks.
+    pub(crate) fn set_sharing(&mut self, is_sharing: bool) {
+        self.executor.set_sharing(is_sharing);
     }
 
     /// Removes the first item of the backlog if it may be processed now. Events and completions keep their order
@@ -236,9 +241,7 @@ impl Machine {
             }
         }
 
-        if matches!(self.current, Some(Current::Apply { .. } | Current::Evaluate | Current::Digest)) {
-            self.ready_at = shared.clock.now();
-        }
+        self.ready_at = shared.clock.now();
         !matches!(self.current, Some(Current::Unopened(_)))
     }
 
@@ -346,6 +349,8 @@ impl Machine {
     /// Handles the result of the task most recently presented to the application.
     pub(crate) fn complete(&mut self, result: TaskResult, resources: &mut MachineResources, shared: &Shared) {
         let Some(current) = self.current.take() else { return };
+        let took = shared.clock.now().since(self.ready_at);
+        self.outlet.cell.counters.called(took);
         let failure = |result| match result {
             TaskResult::Failed(failure) => failure,
             _ => ApplyFailure { applied: 0, message: "the result is for another kind of task".into() },
@@ -363,7 +368,7 @@ impl Machine {
         let result = match (current, result) {
             (Current::Apply { part }, TaskResult::Changed(deadline)) => {
                 self.executor.set_deadline(deadline);
-                self.executor.add_apply_time(shared.clock.now().since(self.ready_at));
+                self.executor.add_apply_time(took);
                 self.outlet.cell.counters.applied(part.len());
                 if matches!(self.outlet.host, Host::Polls(_)) {
                     self.outlet.answered_commands = part.end;
@@ -384,7 +389,7 @@ impl Machine {
             (Current::Evaluate, result) => {
                 let result =
                     if matches!(result, TaskResult::Evaluated) { Ok(()) } else { Err(failure(result).message) };
-                self.executor.set_evaluation_time(shared.clock.now().since(self.ready_at));
+                self.executor.set_evaluation_time(took);
                 self.finish(apply::TaskResult::Evaluate(result), shared);
                 return self.crash_records.set(self.outlet.cell.id, self.executor.crash_record());
             }
@@ -407,7 +412,7 @@ impl Machine {
                 apply::TaskResult::Restore(Err(failure(other).message))
             }
             (Current::Digest, TaskResult::Digest(digest)) => {
-                self.executor.set_digest_time(shared.clock.now().since(self.ready_at));
+                self.executor.set_digest_time(took);
                 apply::TaskResult::Digest(Ok(digest))
             }
             (Current::Digest, other) => apply::TaskResult::Digest(Err(failure(other).message)),

@@ -21,6 +21,7 @@ pub(crate) mod machine;
 mod overlap;
 pub(crate) mod ownership;
 pub(crate) mod poll;
+pub(crate) mod pool;
 pub(crate) mod shared;
 pub(crate) mod signal;
 pub(crate) mod snapshot_threads;

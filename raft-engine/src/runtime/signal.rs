@@ -2,7 +2,7 @@
 //! is made only when readability changes, and only after the application has requested the descriptor.
 
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use super::work_queue::Announce;
 use crate::os::sync::{Mutex, lock};
@@ -78,12 +78,9 @@ impl Signal {
     }
 }
 
-/// `None` if the server's own threads do the work.
-impl Announce for Option<Arc<Signal>> {
+impl Announce for Signal {
     fn announce(&self, has_work: bool) {
-        if let Some(signal) = self {
-            signal.set(Reason::Work, has_work);
-        }
+        self.set(Reason::Work, has_work);
     }
 }
 

@@ -46,6 +46,10 @@ impl<W, D, A: Announce> WorkQueue<W, D, A> {
         Self { state: Mutex::new(state), changed: Condvar::new(), announcer }
     }
 
+    pub(crate) fn announcer(&self) -> &A {
+        &self.announcer
+    }
+
     /// Appends work, in order.
     pub(crate) fn push(&self, work: impl IntoIterator<Item = W>) {
         let mut state = lock(&self.state);

@@ -329,6 +329,12 @@ impl Executor {
         self.results.limit_bytes = result_bytes;
     }
 
+    /// Sets whether other groups may have to wait for this one's tasks, which are then kept short.
+    pub fn set_sharing(&mut self, is_sharing: bool) {
+        self.pace.set_sharing(is_sharing);
+        self.evaluation_pace.set_sharing(is_sharing);
+    }
+
     /// Appends work to the queue.
     pub fn push(&mut self, work: Work) {
         self.has_queued_checks |= matches!(work, Work::Check { .. });

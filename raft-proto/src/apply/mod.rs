@@ -31,6 +31,7 @@
 //! | Deduplication of session commands | `sessions/` |
 //! | Storage for batch results | `results.rs` |
 //! | Splitting batches with large results | `pace.rs` |
+//! | Short calls while other groups share the thread | `slices.rs` |
 //! | Reasons for stopping a group | `stop.rs` |
 //!
 //! Architecture invariant: the applier is not used for anything else between [`Applier::committed`] and
@@ -48,6 +49,7 @@ mod pace;
 mod queries;
 mod results;
 pub mod sessions;
+mod slices;
 mod stop;
 mod suspects;
 #[cfg(test)]

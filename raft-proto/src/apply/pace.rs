@@ -15,6 +15,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::slices::Slices;
 use super::{Proposed, Work};
 use crate::types::{Commands, Entry, EntryKind};
 
@@ -45,28 +46,40 @@ pub(super) struct Pace {
     quick_commands: usize,
     /// The number of batches that the last call took from the queue.
     merged_batches: usize,
+    /// A further limit, while other groups share the thread.
+    slices: Option<Slices>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        Self { commands: FIRST_COMMANDS, quick_commands: 1, merged_batches: 0 }
+        Self { commands: FIRST_COMMANDS, quick_commands: 1, merged_batches: 0, slices: None }
     }
 }
 
 impl Pace {
+    pub(super) fn set_sharing(&mut self, is_sharing: bool) {
+        if is_sharing != self.slices.is_some() {
+            self.slices = is_sharing.then(|| Slices::new(FIRST_COMMANDS));
+        }
+    }
+
     /// Returns the maximum number of commands for the next call.
     pub(super) fn max_commands(&self, has_sessions: bool) -> usize {
-        if has_sessions { self.commands.min(MAX_SESSION_COMMANDS) } else { self.commands }
+        let commands = self.slices.as_ref().map_or(self.commands, |slices| self.commands.min(slices.max_commands()));
+        if has_sessions { commands.min(MAX_SESSION_COMMANDS) } else { commands }
     }
 
     /// Returns the maximum number of commands for the next call of `evaluate`, if this many are waiting.
     pub(super) fn max_evaluated(&self, waiting: usize) -> usize {
-        self.commands.min(self.quick_commands.max(waiting / MERGE_DIVISOR))
+        self.max_commands(false).min(self.quick_commands.max(waiting / MERGE_DIVISOR))
     }
 
     /// Records that a call with this many commands produced this many bytes of results, and took this long.
     pub(super) fn record(&mut self, commands: usize, result_bytes: usize, took: Duration) {
         if commands > 0 {
+            if let Some(slices) = &mut self.slices {
+                slices.record(commands, took);
+            }
             let fitting = TARGET_BYTES / result_bytes.div_ceil(commands).max(1);
             let within = |time: Duration| time.as_micros() as u64 * commands as u64 / (took.as_micros() as u64).max(1);
             let in_time = within(TARGET_TIME).clamp(FIRST_COMMANDS as u64, MAX_COMMANDS as u64);
