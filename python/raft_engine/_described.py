@@ -185,6 +185,8 @@ class GroupState:
         outdated: Set if this server does not support the group's format or version, in which case it does not serve
             requests. Describes the problem and how to fix it.
         awaits_init: Whether this server is waiting for an operator to create the cluster.
+        application_problem: Why the application cannot use the group's state although the group runs, such as a
+            failed migration.
     """
 
     role: Role
@@ -208,6 +210,7 @@ class GroupState:
     wall_time_fault: str | None
     outdated: str | None
     awaits_init: bool
+    application_problem: str | None
 
 
 @dataclass(frozen=True)

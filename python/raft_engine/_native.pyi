@@ -214,7 +214,7 @@ def simulate(
 
 _Change = tuple[str, bytes, bytes | None, bytes | None]
 _Stamp = tuple[int, int, int]
-_Lease = tuple[str, int, int, int, int, int]
+_Lease = tuple[str, int, int, int, int, int, int]
 
 @final
 class View:
@@ -250,7 +250,7 @@ class View:
     def renew(self, command: bytes, stamp: _Stamp) -> bytes | None:
         """Run a command that renews leases and return its result, or return None for any other command."""
     def next_expired(self, log_time: int, has_own_clock: bool) -> int | None:
-        """Return a lease that has expired, and postpone those whose TTL has elapsed only in log time."""
+        """Return a lease that has expired, and postpone the others that are due."""
     def put(self, table: str, key: bytes, value: bytes) -> None: ...
     def put_sorted(self, table: str, key: bytes, value: bytes) -> None: ...
     def remove(self, table: str, key: bytes) -> None: ...

@@ -47,6 +47,7 @@
           |    +-- StoppedWhilePendingError
           +-- ApplicationError           a command or query of a replicated object raised an exception
           +-- Rejected                   the state machine rejected the command
+          |    +-- StaleTokenError       the token's lock or claim was lost; also a LockLostError
           |    +-- SchemaError           a release of a replicated object does not fit a call or the data
           +-- ReplyForgottenError        the command was already applied, but its result is lost
           +-- ResultTooLargeError        the command was applied, but its result is too large

@@ -88,7 +88,7 @@ def simulate(
     *,
     queries: Callable[[random.Random], bytes] | None = None,
     model: Callable[[], StateMachine] | None = None,
-    invariant: Callable[[Any], None] | None = None,
+    invariant: Callable[[Any], object] | None = None,
     seeds: Iterable[int] = range(100),
 ) -> Report:
     """Run a state machine in simulated clusters and compare all replicas.
@@ -104,8 +104,8 @@ def simulate(
             always produce the same command. Use a small set of keys and values so that commands interact.
         queries: Generates requests for `StateMachine.query`, whose responses are also compared.
         model: Returns a minimal reference implementation of the state machine to compare results against.
-        invariant: Called with the state machine or object after each command. It should raise an exception, for example
-            with `assert`, if the state is invalid.
+        invariant: Called with the state machine or object after each command. If the state is invalid, it should return
+            False or raise an exception, for example with `assert`.
         seeds: The random seeds. Each seed simulates a separate cluster.
     """
     refuse_in_callback("simulate")
@@ -116,12 +116,18 @@ def simulate(
     interrupts: list[BaseException] = []
     workload = Workload(_Subject(create).instance, commands)
 
+    def require_invariant(instance: Any) -> None:
+        if invariant is not None and invariant(instance) is False:
+            raise AssertionError("the invariant returned False")
+
+    check = None if invariant is None else require_invariant
+
     def new_replica() -> _Simulated:
         if workload.error is not None:
             raise workload.error
         subject = _Subject(create)
-        feed = Feed(workload, subject.machine, invariant, is_model=False)
-        return _Simulated(_checked(subject, feed, invariant, shows_state=model is None), interrupts)
+        feed = Feed(workload, subject.machine, check, is_model=False)
+        return _Simulated(_checked(subject, feed, check, shows_state=model is None), interrupts)
 
     def new_model(model: Callable[[], StateMachine]) -> _Simulated:
         subject = _Subject(model)
@@ -231,7 +237,7 @@ class _Checked(StateMachine):
         self._invariant = invariant
         if isinstance(subject.machine, Machine):
             subject.machine.failures.is_enabled = False  # An exception in a command is an ordinary outcome.
-            subject.machine.has_own_clock = False
+            subject.machine._scopes.has_own_clock = False
 
     def apply(self, commands: Sequence[Command]) -> Iterable[bytes | Rejected | None]:
         try:

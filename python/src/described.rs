@@ -28,6 +28,7 @@ pub(crate) fn of_group<'py>(py: Python<'py>, status: &GroupStatus) -> PyResult<B
     fields.set_item("wall_time_fault", &status.wall_time_fault)?;
     fields.set_item("outdated", &status.outdated)?;
     fields.set_item("awaits_init", status.awaits_init)?;
+    fields.set_item("application_problem", &status.application_problem)?;
     Ok(fields)
 }
 

@@ -2,7 +2,8 @@
 //! leader renews them without the GIL.
 //!
 //! A lease expires under the same rule as one of `raft-coordination`. Its TTL must have elapsed both in log time, which
-//! can jump, and on the leader's own clock, measured from when that server applied the last renewal.
+//! can jump, and on the leader's own clock, measured from when that server applied the last renewal. The leader records
+//! its progress while a holder is silent, so that a restart does not begin the countdown again.
 
 use std::time::Instant;
 
@@ -23,6 +24,8 @@ pub(crate) const AGENDA: &str = ".due.leases";
 
 /// The minimum interval between two checks of a lease, in nanoseconds.
 const MIN_CHECK_INTERVAL: u64 = 5_000_000;
+/// A silent lease is first checked after half of its TTL, and then this many times per TTL.
+const CHECKS_PER_TTL: u64 = 10;
 
 /// A lease. Its token is the revision of the command that granted it. Times are log times, in nanoseconds.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,8 +40,10 @@ pub struct Lease {
     pub renewed: u64,
     /// When the TTL elapses.
     pub until: u64,
-    /// When the lease is next checked, which is no earlier than that.
+    /// When the lease is next checked.
     pub due: u64,
+    /// How much of the TTL the leader's own clock had not measured yet, when the lease was last written.
+    pub left: u64,
 }
 
 fn decode(entry: &Entry) -> Option<(u64, Lease)> {
@@ -49,19 +54,20 @@ fn agenda_key(token: u64, lease: &Lease) -> Vec<u8> {
     [lease.due.to_be_bytes(), token.to_be_bytes()].concat()
 }
 
-/// When this process applied the last renewal of each lease. It is not part of the replicated state.
+/// When this process applied the last renewal or check of each lease. It is not part of the replicated state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ages(Tree<Age>);
 
 #[derive(Clone, Copy, Debug)]
 struct Age {
     token: u64,
-    renewed: u64,
+    /// The lease's `renewed` and `left`.
+    written: (u64, u64),
     applied_at: Instant,
 }
 
 impl Ages {
-    /// Counts every lease as renewed now.
+    /// Counts every lease as written now.
     pub(crate) fn restored(leases: Option<&Table>, now: Instant) -> Self {
         let mut ages = Self::default();
         leases.iter().flat_map(|table| table.range(0..table.count())).for_each(|entry| ages.written(entry, now));
@@ -74,11 +80,12 @@ impl Ages {
     }
 
     pub(crate) fn written(&mut self, entry: &Entry, applied_at: Instant) {
-        let Some((token, Lease { renewed, .. })) = decode(entry) else { return };
+        let Some((token, Lease { renewed, left, .. })) = decode(entry) else { return };
+        let written = (renewed, left);
         match self.find(token) {
-            (_, Some(age)) if age.renewed == renewed => {}
-            (index, Some(_)) => _ = self.0.replace(index, Age { token, renewed, applied_at }),
-            (index, None) => self.0.insert(index, Age { token, renewed, applied_at }),
+            (_, Some(age)) if age.written == written => {}
+            (index, Some(_)) => _ = self.0.replace(index, Age { token, written, applied_at }),
+            (index, None) => self.0.insert(index, Age { token, written, applied_at }),
         }
     }
 
@@ -136,7 +143,8 @@ impl Draft {
             match self.state().lease(token).filter(|lease| token != 0 && lease.ttl > 0) {
                 Some(lease) => {
                     let until = stamp.log_time.saturating_add(lease.ttl);
-                    self.put_lease(token, &Lease { renewed: stamp.revision, until, due: until, ..lease });
+                    let (renewed, due) = (stamp.revision, until - lease.ttl / 2);
+                    self.put_lease(token, &Lease { renewed, until, due, left: lease.ttl, ..lease });
                 }
                 None => ended.push(token),
             }
@@ -144,18 +152,19 @@ impl Draft {
         encode_tokens(Vec::new(), &ended)
     }
 
-    /// Returns a lease that has expired, which the caller must end. One whose TTL has elapsed only in log time is
-    /// checked again later. `now` is `None` if there is no other clock than the log time.
+    /// Returns a lease that has expired, which the caller must end. Any other that is due is checked again
+    /// later. `now` is `None` if there is no other clock than the log time.
     pub fn next_expired(&mut self, log_time: u64, now: Option<Instant>) -> Option<u64> {
         loop {
             let (token, lease) = self.state().first_due(log_time)?;
-            let Some((now, age)) = now.zip(self.state().ages.find(token).1) else { return Some(token) };
-            let elapsed = u64::try_from(now.duration_since(age.applied_at).as_nanos()).unwrap_or(u64::MAX);
-            if elapsed >= lease.ttl {
+            let elapsed = now.zip(self.state().ages.find(token).1).map(|(now, age)| now.duration_since(age.applied_at));
+            let left = elapsed.map_or(0, |it| lease.left.saturating_sub(it.as_nanos().try_into().unwrap_or(u64::MAX)));
+            let wait = left.max(lease.until.saturating_sub(log_time));
+            if wait == 0 {
                 return Some(token);
             }
-            let due = log_time.saturating_add((lease.ttl - elapsed).max(MIN_CHECK_INTERVAL));
-            self.put_lease(token, &Lease { due, ..lease });
+            let wait = if left > 0 { wait.min(lease.ttl / CHECKS_PER_TTL) } else { wait };
+            self.put_lease(token, &Lease { due: log_time.saturating_add(wait.max(MIN_CHECK_INTERVAL)), left, ..lease });
         }
     }
 }
@@ -218,7 +227,7 @@ mod tests {
     #[allow(clippy::disallowed_methods, reason = "an `Instant` has no other source")]
     fn granted() -> (State, Instant) {
         let (mut state, now) = (State::default(), Instant::now());
-        let lease = Lease { table: "lock".into(), owner: 1, ttl: TTL, renewed: TOKEN, until: TTL, due: TTL };
+        let lease = Lease { table: "lock".into(), owner: 1, ttl: TTL, renewed: TOKEN, until: TTL, due: TTL, left: TTL };
         run(&mut state, now, |draft| draft.put_lease(TOKEN, &lease));
         (state, now)
     }
@@ -232,7 +241,7 @@ mod tests {
         let (mut state, start) = granted();
         assert_eq!(expired(&mut state.clone(), TTL - 1, start + Duration::from_secs(60)), None);
         assert_eq!(expired(&mut state, 50 * TTL, start + Duration::from_millis(600)), None);
-        assert_eq!(state.deadline()[0], Some(50 * TTL + 400_000_000));
+        assert_eq!(state.deadline()[0], Some(50 * TTL + TTL / 10));
         assert_eq!(expired(&mut state, 51 * TTL, start + Duration::from_secs(1)), Some(TOKEN));
     }
 
@@ -244,17 +253,19 @@ mod tests {
         let result = run(&mut state, start + Duration::from_secs(5), |draft| draft.renew(&renewal, stamp));
 
         assert_eq!(Renewal::refused_in(&result), Some(vec![u64::MAX]));
-        assert_eq!(state.deadline()[0], Some(TTL / 2 + TTL));
+        assert_eq!(state.deadline()[0], Some(TTL));
         assert_eq!(expired(&mut state, 9 * TTL, start + Duration::from_millis(5_999)), None);
         run(&mut state, start, |draft| draft.end_lease(TOKEN));
         assert_eq!((state.deadline()[0], state.ages.0.len()), (None, 0));
     }
 
     #[test]
-    fn a_restored_lease_gets_its_whole_ttl_again() {
-        let ((state, start), mut snapshot) = (granted(), Vec::new());
+    fn a_restored_lease_resumes_from_its_last_check() {
+        let ((mut state, start), mut snapshot) = (granted(), Vec::new());
+        assert_eq!(expired(&mut state, TTL, start + Duration::from_millis(700)), None);
         Snapshot::new(state).read_to_end(&mut snapshot).unwrap();
         let mut restored = State::restore(&snapshot[MAGIC.len()..], start + Duration::from_secs(60)).unwrap();
-        assert_eq!(expired(&mut restored, 99 * TTL, start + Duration::from_millis(60_999)), None);
+        assert_eq!(expired(&mut restored.clone(), 99 * TTL, start + Duration::from_millis(60_299)), None);
+        assert_eq!(expired(&mut restored, 99 * TTL, start + Duration::from_millis(60_300)), Some(TOKEN));
     }
 }

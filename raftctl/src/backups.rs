@@ -286,7 +286,8 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     let locks = if *holders_gone {
         ""
     } else {
-        "\n  A coordination group does not grant leases or locks for `max_ttl_ms` after it starts."
+        "\n  After it starts, a coordination group grants no leases or locks for `max_ttl_ms`, and a replicated object \
+         grants no locks for five minutes."
     };
     let omitted = match &backup.omitted[..] {
         [] => String::new(),

@@ -97,11 +97,12 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     let locks = if *holders_gone {
         ""
     } else if recovery.before.is_some() {
-        "\n  If this is a coordination group, it does not grant leases or locks for `max_ttl_ms` after it starts."
+        "\n  After it starts, a coordination group grants no leases or locks for `max_ttl_ms`, and a replicated object \
+         grants no locks for five minutes."
     } else {
-        "\n  If this is a coordination group, it does not grant leases or locks for `max_ttl_ms` after it starts. If \
-         no previous holder is running, you can skip the wait: rerun `raftctl inspect`, then repeat this command with \
-         --holders-gone."
+        "\n  After it starts, a coordination group grants no leases or locks for `max_ttl_ms`, and a replicated object \
+         grants no locks for five minutes. If no previous holder is running, you can skip the wait: rerun \
+         `raftctl inspect`, then repeat this command with --holders-gone."
     };
     let original = directory.join(original);
     let original = if recovery.before.is_some() {

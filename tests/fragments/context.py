@@ -16,6 +16,7 @@ Machine = TypeVar("Machine")
 class Shop(Replicated):
     stock: Dict[str, int]
     jobs: Queue[str]
+    orders: Queue[Any]
     nightly: Lock
     boss: Election
     tags: Set[str]
@@ -40,6 +41,9 @@ class Shop(Replicated):
     def bill(self, token: int) -> None: ...
 
     @command
+    def clean_up(self) -> None: ...
+
+    @command
     def buy(self, sku: str) -> None: ...
 
     @command
@@ -50,6 +54,9 @@ class Methods(Replicated):
     """The base class for fragments that consist of methods."""
 
     jobs: Queue[str]
+    orders: Queue[Any]
+    parcels: Dict[str, Any]
+    seated: Set[str]
     prices: Dict[str, float]
     cents: Dict[str, int]
     sweep: Any
@@ -59,6 +66,8 @@ class Methods(Replicated):
 
 def raft_sim(create: type[Machine], commands: Callable[[Machine, Random], object]) -> None: ...
 def work(token: int) -> None: ...
+def coordinate(token: int) -> None: ...
+def ship(order: object) -> None: ...
 
 
 config: Config

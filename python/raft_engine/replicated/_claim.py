@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
 from ..errors import AbortedError, LockLostError, RequestTimeoutError
-from ._holding import Held
-from ._steps import Blocking, Steps, run_blocking
-from ._waiting import TRANSIENT_ERRORS, Attempt, CannotProceedError
-
-if TYPE_CHECKING:
-    from ._core import Core
+from ._holding import Held, Lessee
+from ._steps import Attempt, Blocking, Steps, run_blocking
+from ._waiting import TRANSIENT_ERRORS, CannotProceedError
 
 PIECE_BYTES = 512 << 10
 """An item arrives in pieces of this size, which every server can send whatever its settings."""
@@ -24,6 +22,8 @@ Delivery = tuple[int, int, int, bytes]
 # The item of a `get` is delivered again only if its consumer cannot reach the group for this long right afterward.
 _GET_TTL = 60.0
 _PATIENCE_SECONDS = 1.0
+# A failed item is the next one again, so its consumer pauses twice as long after each delivery, up to a second.
+_FIRST_RETRY_SECONDS, _MAX_DOUBLINGS = 0.001, 10
 
 
 class Claim[Item](Held):
@@ -39,7 +39,7 @@ class Claim[Item](Held):
     deliveries: int
 
     def __init__(
-        self, core: Core, queue: str, decode: Callable[[bytes], Item], ttl: float, timeout: float | None
+        self, core: Lessee, queue: str, decode: Callable[[bytes], Item], ttl: float, timeout: float | None
     ) -> None:
         super().__init__(core, queue, ttl, timeout)
         self._decode = decode
@@ -58,9 +58,12 @@ class Claim[Item](Held):
         return self
 
     async def _acquire(self, steps: Steps, attempt: Attempt) -> None:
+        deadline = Deadline(self._timeout)
+        if (pause := self._holdings.retry_at.get(self._field, 0.0) - time.monotonic()) > 0:
+            await steps.sleep(deadline.at_most(pause))
         try:
             delivery: Delivery = await steps.call(
-                f"{self._field}.claim_next", self._owner, self._seconds, timeout=self._timeout, attempt=attempt
+                f"{self._field}.claim_next", self._owner, self._seconds, timeout=deadline.left(), attempt=attempt
             )
         except CannotProceedError:
             raise AbortedError(f"no item arrived in {self._field} before the timeout") from None
@@ -100,6 +103,9 @@ class Claim[Item](Held):
         # A block that has noticed a loss may have ended normally without doing its work.
         self._holdings.holder.forget(self.token)
         await self._end_now(steps, "give_back", True)
+        if isinstance(error, Exception):
+            pause = _FIRST_RETRY_SECONDS * 2 ** min(self.deliveries, _MAX_DOUBLINGS)
+            self._holdings.retry_at[self._field] = time.monotonic() + pause
         return False
 
     def _lost_error(self) -> LockLostError:
@@ -108,11 +114,11 @@ class Claim[Item](Held):
         )
 
 
-async def get_item[Item](steps: Steps, queue: str, decode: Callable[[bytes], Item], timeout: float | None) -> Item:
+async def get_item[Item](steps: Steps, new_claim: Callable[..., Claim[Item]], timeout: float | None) -> Item:
     """Wait for an item and remove it."""
     deadline = Deadline(timeout)
     while True:
-        claim = Claim(steps.core, queue, decode, _GET_TTL, deadline.left())
+        claim = new_claim(_GET_TTL, timeout=deadline.left())
         try:
             await claim._begin(steps, _PATIENCE_SECONDS)
         except LockLostError:  # This process was suspended, and the item is back in the queue.

@@ -29,9 +29,9 @@ from ._reads import Reads
 from ._release import Release
 from ._scope import Scope, Scopes
 from ._single import Value
-from ._steps import Blocking, Steps, run_blocking
+from ._steps import Attempt, Blocking, Steps, run_blocking
 from ._values import hints_of
-from ._waiting import CONFIDENT, TRANSIENT_ERRORS, Attempt, Habit, propose_when_ready
+from ._waiting import CONFIDENT, TRANSIENT_ERRORS, CannotProceedError, Habit, propose_when_ready
 from ._watch import Watches
 
 if TYPE_CHECKING:
@@ -108,7 +108,8 @@ class Core:
         self._holdings: dict[int, Holdings] = {}  # By process ID, because a client survives a fork.
 
         for name, field in self.fields.items():
-            field._core = self
+            if field._commands:
+                vars(field)["_core"] = self
             for verb in field._commands:
                 setattr(field, verb, BoundCommand(owner, f"{name}.{verb}"))
             for verb in field._queries:
@@ -339,7 +340,12 @@ class Core:
         self, steps: Steps, version: Version, data: bytes, deadline: Deadline, attempt: Attempt | None
     ) -> Any:
         habit = self._habits[version.name]
-        return self.result(version, await propose_when_ready(steps, data, habit, deadline, attempt or Attempt()))
+        try:
+            return self.result(version, await propose_when_ready(steps, data, habit, deadline, attempt or Attempt()))
+        except CannotProceedError as error:
+            if attempt is None:  # The application called the command itself.
+                raise AbortedError(str(error)) from None
+            raise
 
     def result(self, version: Version, encoded: bytes) -> Any:
         """Decode the result of a command or query, or raise its exception."""

@@ -125,7 +125,7 @@ class MemoryCore(Core):
         self._lock = threading.RLock()
         self._advanced = 0  # How far this object's clock is ahead, in nanoseconds.
         self._ticker = Ticker(self._tick, self._now)
-        self.machine.time, self.machine.has_own_clock = self._now, False
+        self.machine.time, self.scopes.has_own_clock = self._now, False
 
     def _now(self) -> GroupTime:
         return GroupTime(*(time + self._advanced for time in local_time()))

@@ -20,7 +20,6 @@ from ._watch import Watch, Watches
 
 if TYPE_CHECKING:
     from .._native import View
-    from ._core import Core
 
 # A loop decodes pages of doubling length up to these limits, so that it pays little for items that it never reaches.
 _PAGE_ITEMS = 512
@@ -63,7 +62,6 @@ class Field[Seen](ProcessLocal):
     _key_layout = ""
     """The `Order.layout` of the keys, if the table is sorted by them."""
     _has_keys = False
-    _core: Core
 
     def __init__(self, home: Home, name: str, **types: Any) -> None:
         """`types` are the annotations of the stored keys, values or items."""

@@ -16,18 +16,15 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from .._edge.deadline import Deadline
 from .._edge.requests import running_loop
 from .._native import Holder
 from .._process import ProcessLocal
 from ..errors import LockLostError, RaftError
-from ._steps import Blocking, Steps, run_blocking
-from ._waiting import Attempt
-
-if TYPE_CHECKING:
-    from ._core import Core
+from ._scope import Scopes
+from ._steps import Attempt, Blocking, Caller, Steps, run_blocking
 
 # Waits are cut into steps of this length, so that they notice Ctrl-C, `close` and a suspended machine.
 _STEP_SECONDS = 0.25
@@ -72,12 +69,14 @@ class Holdings:
 
     Attributes:
         claims: What to call when a command has finished a claim, by token.
+        retry_at: When to claim from each queue again, after a block has failed.
     """
 
     def __init__(self, connection: object) -> None:
         """`connection` is a native group or client, or None for an in-memory object."""
         self.holder = _MemoryHolder() if connection is None else Holder(connection)
         self.claims: dict[int, Callable[[], None]] = {}
+        self.retry_at: dict[str, float] = {}
         self._endings: set[_Future] = set()
         self._runs: dict[str, tuple[float, float]] = {}  # When each lock was first acquired, and last released.
         self.close = weakref.finalize(self, _close, self.holder, self._endings, os.getpid())
@@ -118,6 +117,16 @@ def _close(holder: Holder | _MemoryHolder, endings: set[_Future], process: int) 
         holder.close()
 
 
+class Lessee(Caller, Protocol):
+    """What an object offers for holding leases. `Core` implements and describes these methods."""
+
+    scopes: Scopes
+
+    def holdings(self) -> Holdings: ...
+    def new_lease(self, ttl: float) -> tuple[int, float]: ...
+    def submit(self, name: str, *args: Any) -> _Future: ...
+
+
 class Held(ProcessLocal):
     """A lease for the duration of one `with` or `async with` block.
 
@@ -127,7 +136,7 @@ class Held(ProcessLocal):
         token: The fencing token, or 0 until the block has begun.
     """
 
-    def __init__(self, core: Core, field: str, ttl: float, timeout: float | None) -> None:
+    def __init__(self, core: Lessee, field: str, ttl: float, timeout: float | None) -> None:
         if not 0 < ttl <= threading.TIMEOUT_MAX:
             raise ValueError(f"ttl must be positive and at most {threading.TIMEOUT_MAX:.0f} seconds, not {ttl}")
 

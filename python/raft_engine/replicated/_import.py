@@ -395,7 +395,7 @@ def _convert(view: View, field: Field[Any], parts: list[Raw]) -> None:
             else:
                 token, owner, holder, renewed, ttl, until, due = item
                 view.put(name, ONLY_KEY, encode(_locks.Holding(token, holder)))
-                view.put_lease(token, _leases.Lease(name, owner, ttl, renewed, until, due))
+                view.put_lease(token, _leases.Lease(name, owner, ttl, renewed, until, due, ttl))
     except (TypeError, ValueError, LookupError) as error:
         raise SchemaError(
             f"the data of 1.0.0-rc.2 has a different type for `{name}`: {error}. "

@@ -36,6 +36,7 @@ class Lease(NamedTuple):
         renewed: The revision of the grant or of the last renewal.
         until: When the TTL elapses.
         due: When it is next checked.
+        left: How much of the TTL the leader's own clock had not measured yet, when the lease was last written.
     """
 
     table: str
@@ -44,6 +45,7 @@ class Lease(NamedTuple):
     renewed: int
     until: int
     due: int
+    left: int
 
 
 def get(view: View, token: int) -> Lease | None:
@@ -58,10 +60,13 @@ def require_ttl(seconds: float) -> None:
         raise Rejected(f"ttl must be positive and finite, not {seconds}")
 
 
-def grant(view: View, stamp: Stamp, token: int, table: str, owner: int, seconds: float) -> None:
-    """Add a lease, or restart it."""
+def grant(
+    view: View, stamp: Stamp, token: int, table: str, owner: int, seconds: float, is_import: bool = False
+) -> None:
+    """Add a lease, or restart it. 1.0.0-rc.2 first checked a lease at the end of its TTL, instead of halfway."""
     ttl = nanoseconds(seconds)
-    view.put_lease(token, Lease(table, owner, ttl, stamp[0], stamp[1] + ttl, stamp[1] + ttl))
+    until = stamp[1] + ttl
+    view.put_lease(token, Lease(table, owner, ttl, stamp[0], until, until if is_import else until - ttl // 2, ttl))
 
 
 def end(view: View, token: int) -> int:
@@ -112,6 +117,6 @@ def begin_lineage(view: View, stamp: Stamp, first_revision: int, awaits_holders:
         if lease is None or not lease.table.startswith(CLAIMS):
             end(view, token)
         elif lease.ttl:  # All items together might not fit in one effect, so they return as if they had expired.
-            view.put_lease(token, lease._replace(ttl=0, until=order, due=order))
+            view.put_lease(token, lease._replace(ttl=0, until=order, due=order, left=0))
     if awaits_holders:
         grant(view, stamp, RECOVERY, "", 0, Holder.MAX_RELIED_SECONDS)

@@ -16,12 +16,12 @@ from .._edge.requests import running_loop
 from ..errors import LockLostError, LockTimeoutError, StaleTokenError
 from . import _leases
 from ._field import Field, Waiting
-from ._holding import Held
+from ._holding import Held, Lessee
 from ._keys import ONLY_KEY
 from ._leases import LEASES, RECOVERY, Lease
-from ._steps import Blocking, Steps, run_blocking
+from ._steps import Attempt, Blocking, Steps, run_blocking
 from ._values import encode
-from ._waiting import Attempt, CannotProceedError
+from ._waiting import CannotProceedError
 
 if TYPE_CHECKING:
     from .._native import View
@@ -68,6 +68,7 @@ class Exclusive(Field[str | None]):
     _commands = ("acquire", "release", "take", "renew")
     _waiting_commands = ("acquire",)
     _queries = ("vacant", "obstacle")
+    _core: Lessee
 
     def _holder(self) -> str | None:
         current = _holding(self._reading().view.get(self.name, ONLY_KEY))
@@ -87,7 +88,7 @@ class Exclusive(Field[str | None]):
     def apply_acquire(self, owner: int, seconds: float, name: str) -> int:
         """Wait until the lock is free, acquire it and return the fencing token."""
         # Ticks do this too, but they are paused after a recovery.
-        _leases.end_expired(self._writing(), self._stamp()[1], self._core.machine.has_own_clock)
+        _leases.end_expired(self._writing(), self._stamp()[1], self._scopes.has_own_clock)
         if not (token := self.apply_take(owner, seconds, name).token):
             self.answer_vacant()
         return token
@@ -120,7 +121,7 @@ class Exclusive(Field[str | None]):
             return Taken(0, max(lease.until - stamp[1], 0) / 1e9)
 
         self._writing().put(self.name, ONLY_KEY, encode(Holding(holding.token, name)))
-        _leases.grant(view, stamp, holding.token, self.name, owner, seconds)
+        _leases.grant(view, stamp, holding.token, self.name, owner, seconds, self._reading().is_import)
         return Taken(holding.token, seconds)
 
     def apply_renew(self, owner: int, seconds: float) -> bool:
@@ -129,7 +130,8 @@ class Exclusive(Field[str | None]):
         current = read(self._reading().view, self.name)
         if current is None or current[1].owner != owner:
             return False
-        _leases.grant(self._writing(), self._stamp(), current[0].token, self.name, owner, seconds)
+        is_import = self._reading().is_import
+        _leases.grant(self._writing(), self._stamp(), current[0].token, self.name, owner, seconds, is_import)
         return True
 
     def answer_vacant(self) -> None:

@@ -77,7 +77,6 @@ class Machine(StoreMachine):
         record_again: Asks the member's `Keeper` to record the release. Other objects have none.
         turns: Tells the callers of waiting commands when to propose them.
         time: Returns the times that a command would have now, if they are known.
-        has_own_clock: False in a simulation and in memory, where leases expire by the log time alone.
     """
 
     def __init__(self, store: Store, release: Release, home: Home, consistency: dict[str, Freshness]) -> None:
@@ -91,7 +90,6 @@ class Machine(StoreMachine):
         self.record_again: Callable[[], None] | None = None
         self.turns = Turns(store, self._try)
         self.time: Callable[[], GroupTime | None] = lambda: None
-        self.has_own_clock = True
         self._result_limit = _RESULT_BYTES
         self._release = release
         self._scopes, self._watches = home
@@ -289,7 +287,7 @@ class Machine(StoreMachine):
             self._prepare(scope, tick.version)
             if view.writes():
                 effects.append(view.commit(None))
-            _leases.end_expired(view, tick.log_time, self.has_own_clock)
+            _leases.end_expired(view, tick.log_time, self._scopes.has_own_clock)
             if view.writes():
                 effects.append(view.commit((tick.revision + len(effects), *times)))
 

@@ -14,6 +14,7 @@ from . import _claims, _leases
 from ._claim import PIECE_BYTES, Claim, Delivery, get_item
 from ._claims import CLAIMS, Claimed
 from ._field import Home
+from ._holding import Lessee
 from ._sequences import SequenceField
 from ._steps import Blocking, Steps, run_blocking
 from ._values import Codec, encode
@@ -27,6 +28,7 @@ class _Queue[Item](SequenceField[Any]):
     _commands = ("claim_next", "end_claim", "give_back", "take")
     _waiting_commands = ("claim_next",)
     _queries = ("piece", "filled")
+    _core: Lessee
 
     def __init__(self, home: Home, name: str, stored: Any, item: Any) -> None:
         super().__init__(home, name, stored)
@@ -67,11 +69,11 @@ class _Queue[Item](SequenceField[Any]):
             view, item = self._writing(), self.peek()
             _claims.pop(view, self.name)
             return item
-        return run_blocking(get_item(Blocking(self._core), self.name, self._decode, timeout))
+        return run_blocking(get_item(Blocking(self._core), self.claim, timeout))
 
     async def get_async(self, *, timeout: float | None = None) -> Item:
         """Async version of `get`, for use outside commands. If the task is canceled, the item stays in the queue."""
-        return await get_item(Steps(self._core), self.name, self._decode, timeout)
+        return await get_item(Steps(self._core), self.claim, timeout)
 
     def claim(self, ttl: float = 10.0, *, timeout: float | None = None) -> Claim[Item]:
         """Take the next item for the duration of a `with` or `async with` block, which receives the `Claim`.
@@ -129,7 +131,7 @@ class _Queue[Item](SequenceField[Any]):
         _leases.require_ttl(seconds)
         view, stamp = self._writing(), self._stamp()
         if not view.count(self.name):  # Ticks do this too, but they are paused after a recovery.
-            _leases.end_expired(view, stamp[1], self._core.machine.has_own_clock)
+            _leases.end_expired(view, stamp[1], self._scopes.has_own_clock)
             self.answer_filled()
         if self._claim_of(owner) is not None:
             raise Rejected(f"owner {owner} already has a claim in {self.name}")

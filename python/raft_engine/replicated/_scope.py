@@ -143,12 +143,14 @@ class Scopes:
         current: The innermost scope, which may have ended.
         for_one_read: Returns a scope for a read outside any other.
         local: Likewise, but never waits for other servers.
+        has_own_clock: False in a simulation and in memory, where leases expire by the log time alone.
     """
 
     def __init__(self) -> None:
         self.current: ContextVar[Scope | None] = ContextVar("scope", default=None)
         self.for_one_read: Callable[[], Scope]
         self.local: Callable[[], Scope]
+        self.has_own_clock = True
 
     def open(self) -> Scope | None:
         """Return the scope that the caller is in."""

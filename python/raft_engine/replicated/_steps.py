@@ -7,21 +7,49 @@ its end without an event loop.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import time
-from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Protocol
 
-from ..types import LINEARIZABLE
+from ..types import LINEARIZABLE, Freshness
 
-if TYPE_CHECKING:
-    from ._core import Core
-    from ._waiting import Attempt
+
+@dataclasses.dataclass
+class Attempt:
+    """One call of a waiting command.
+
+    Attributes:
+        patience: The minimum timeout of a request, so that one near the deadline rarely has an unknown outcome.
+        proposed_at: When it was proposed, on the clock of `Holder`, or None if it has certainly not taken effect.
+    """
+
+    patience: float = 1.0
+    proposed_at: float | None = None
+
+
+class Caller(Protocol):
+    """What an object offers for calling its group. `Core` implements and describes these methods."""
+
+    def call(self, name: str, args: Any, kwargs: Any, timeout: float | None, attempt: Attempt | None) -> Any: ...
+    def ask(self, name: str, args: Any, kwargs: Any, waits: bool, timeout: float | None) -> Any: ...
+    def rank(self) -> int: ...
+    def withdraw(self, ticket: int) -> None: ...
+    def _propose(self, data: bytes, timeout: float | None) -> bytes: ...
+    def _query(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes: ...
+
+    async def call_async(
+        self, name: str, args: Any, kwargs: Any, timeout: float | None, attempt: Attempt | None
+    ) -> Any: ...
+    async def ask_async(self, name: str, args: Any, kwargs: Any, waits: bool, timeout: float | None) -> Any: ...
+    def _propose_async(self, data: bytes, timeout: float | None) -> Awaitable[Any]: ...
+    async def _query_async(self, data: bytes, waits: bool, level: Freshness, timeout: float | None) -> bytes: ...
 
 
 class Steps:
     """The ways in which a task waits for an object's group."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: Caller) -> None:
         self.core = core
 
     async def propose(self, data: bytes, timeout: float | None) -> bytes:

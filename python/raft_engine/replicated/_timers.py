@@ -182,6 +182,20 @@ def pending(scope: Scope, release: Release) -> list[PendingTimer]:
     return timers
 
 
+def refuse_stranded(view: View, release: Release) -> None:
+    """Raise `SchemaError` if a pending timer does not fit the release."""
+    fit = release.fit(view)
+    for scheduled in msgspec.msgpack.decode(view.values(TIMERS, 0, view.count(TIMERS)), type=list[Scheduled]):
+        call = decode_call(scheduled.data)
+        try:
+            release.resolve(call, fit)
+        except SchemaError as error:
+            raise SchemaError(
+                f"a pending timer for {call.name} could never run after the migration, because {error.reason}. In the "
+                "migration, go through `self.pending_timers()`, cancel that timer, and set a new one"
+            ) from None
+
+
 def time_until(deadline: Deadline, now: GroupTime) -> int:
     """Return the nanoseconds until the first of a deadline's times."""
     return min(due - time for due, time in zip(deadline, now) if due is not None)

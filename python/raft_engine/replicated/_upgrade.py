@@ -11,7 +11,7 @@ import msgspec
 
 from .._native import View
 from ..errors import SchemaError
-from . import _claims, _leases
+from . import _claims, _leases, _timers
 from ._catalog import Catalog, Declaration, write_catalog
 from ._import_state import UNDECLARED
 from ._in_place import refusing_changes_in_place
@@ -25,13 +25,15 @@ from ._values import convertible, hints_of, quoted, unpack_described, with_every
 
 def upgrade(release: Release, scope: Scope, to: int) -> None:
     """Run the migrations up to version `to`. The caller rolls back if this raises an exception."""
-    for migration in scope.fit.pending:
-        if migration.version <= to:
-            _migrate(release, scope, migration)
+    migrations = [migration for migration in scope.fit.pending if migration.version <= to]
+    for migration in migrations:
+        _migrate(release, scope, migration)
 
     write_catalog(scope.view, with_version(release.fit(scope.view).merged, to))
     if (refusal := release.fit(scope.view).refusal) is not None:
         raise SchemaError(refusal)
+    if migrations and to == release.version:
+        _timers.refuse_stranded(scope.view, release)
 
 
 def _migrate(release: Release, scope: Scope, migration: Migration) -> None:

@@ -19,7 +19,7 @@ from ..errors import (
 )
 from ._command import Call, decode_call
 from ._exceptions import MUST_WAIT
-from ._steps import Steps
+from ._steps import Attempt, Steps
 from ._turns import NO_TURN, ROUND_SECONDS, TURN
 from ._values import encode
 
@@ -40,19 +40,6 @@ _decode_turn = msgspec.msgpack.Decoder(tuple[bool, bool]).decode
 
 class CannotProceedError(AbortedError):
     """The command was still waiting when its timeout expired."""
-
-
-@dataclasses.dataclass
-class Attempt:
-    """One call of a waiting command.
-
-    Attributes:
-        patience: The minimum timeout of a request, so that one near the deadline rarely has an unknown outcome.
-        proposed_at: When it was proposed, on the clock of `Holder`, or None if it has certainly not taken effect.
-    """
-
-    patience: float = 1.0
-    proposed_at: float | None = None
 
 
 @dataclasses.dataclass

@@ -10,10 +10,10 @@ use super::store::{ChangeRow, rows};
 use super::{now, raise};
 
 /// The fields of a [`Lease`].
-type LeaseRow = (String, u64, u64, u64, u64, u64);
+type LeaseRow = (String, u64, u64, u64, u64, u64, u64);
 
-fn row_of(Lease { table, owner, ttl, renewed, until, due }: Lease) -> LeaseRow {
-    (table, owner, ttl, renewed, until, due)
+fn row_of(Lease { table, owner, ttl, renewed, until, due, left }: Lease) -> LeaseRow {
+    (table, owner, ttl, renewed, until, due, left)
 }
 
 /// A state that later commands do not affect. Writes affect only this copy, until its effects are applied to the store.
@@ -128,8 +128,8 @@ impl View {
     }
 
     fn put_lease(&mut self, token: u64, row: LeaseRow) {
-        let (table, owner, ttl, renewed, until, due) = row;
-        self.0.put_lease(token, &Lease { table, owner, ttl, renewed, until, due });
+        let (table, owner, ttl, renewed, until, due, left) = row;
+        self.0.put_lease(token, &Lease { table, owner, ttl, renewed, until, due, left });
     }
 
     fn end_lease(&mut self, token: u64) {

@@ -112,6 +112,21 @@ async def test_a_command_finishes_a_claim_only_if_it_succeeds(jobs):
     assert await jobs.left.aio() == ([], [])
 
 
+def test_an_item_that_keeps_failing_is_retried_ever_more_slowly(monkeypatch):
+    jobs, pauses = Jobs(), []
+    jobs.submit(1)
+    monkeypatch.setattr("time.sleep", pauses.append)
+    for _ in range(15):
+        with pytest.raises(KeyError), jobs.plain.claim():
+            raise KeyError
+    assert 0.5 < max(pauses) <= 1.024
+
+
+def test_the_simulator_fails_if_the_invariant_returns_false():
+    report = simulate(Jobs, lambda jobs, _: jobs.submit(1), invariant=lambda jobs: len(jobs.plain) < 3, seeds=[0])
+    assert "the invariant returned False" in report.text
+
+
 def test_an_empty_queue_times_out(jobs):
     for timeout in (0, 0.05):
         with pytest.raises(AbortedError, match="no item"), jobs.plain.claim(timeout=timeout):

@@ -42,11 +42,20 @@ def test_old_callers_and_timers_do_not_get_the_default_of_a_renamed_attribute():
     def convert(self, old):
         self.orders.extend(after(order.quantity) for order in old.orders)
 
-    with upgraded(old, migrating(shop(after), convert)) as new:
+    def convert_all(self, old):
+        self.orders.extend(after(order.quantity) for order in old.orders)
+        for pending in self.pending_timers():
+            self.cancel_timer(pending.timer)
+            self.after(pending.due - self.now, self.place, after(pending.arguments[0]["quantity"]))
+
+    with pytest.raises(SchemaError, match="pending timer for place could never run.*'quantity' instead of 'count'"):
+        upgraded(old, migrating(shop(after), convert))
+
+    with upgraded(old, migrating(shop(after), convert_all)) as new:
         with pytest.raises(SchemaError, match="has 'quantity' instead of 'count'"):
             propose(new, encoded_call(old, "place", before(9)))
         leap(new, 7200)
-        assert (new.orders, len(new.pending_timers())) == ([after(5)], 1)
+        assert (new.orders, new.pending_timers()) == ([after(5), after(7)], [])
 
 
 def test_skipping_a_release_does_not_empty_a_field():

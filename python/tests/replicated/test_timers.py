@@ -267,7 +267,7 @@ def test_a_class_can_have_its_own_every():
 
 def test_a_time_jump_does_not_expire_a_lock():
     with Kitchen() as kitchen:
-        kitchen._core.machine.has_own_clock = True  # As on a member.
+        kitchen._core.scopes.has_own_clock = True  # As on a member.
         kitchen.oven.take(1, HOUR, "baker")
         leap(kitchen, 2 * HOUR)
         assert kitchen.oven.holder == "baker"
