@@ -92,6 +92,7 @@ def test_a_caller_that_cannot_wait_is_rejected(office):
 
 
 def test_closing_ends_the_wait(office):
+    office.leave()  # A member of a new group cannot try calls yet, so the worker would propose its call.
     TRIED.clear()
     worker = started(lambda: office.next_job(1))
     until(lambda: TRIED, "the worker to wait")
