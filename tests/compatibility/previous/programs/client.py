@@ -64,7 +64,7 @@ def check_object(journal: JournalObject) -> None:
     before = journal.text(timeout=SECONDS)
     assert journal.append("größer\n", timeout=SECONDS) == before.count("\n") + 1
     with pytest.raises(raft_engine.Rejected) as rejection:
-        journal.append(line="unfinished", timeout=SECONDS)
+        journal.append(line="unfinished", timeout=SECONDS)  # type: ignore[call-overload]
     assert (rejection.value.reason, rejection.value.rejection_code) == ("not a line", 7)
     assert journal.text(timeout=SECONDS) == before + "größer\n"
 
