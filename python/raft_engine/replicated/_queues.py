@@ -181,15 +181,17 @@ class _Queue[Item](SequenceField[Any]):
 class Queue[Item](_Queue[Item]):
     """A replicated first-in, first-out queue.
 
-    class Jobs(Replicated):
-        pending: Queue[str]
+        class Jobs(Replicated):
+            pending: Queue[str]
 
-        @command
-        def submit(self, job: str) -> None:
-            self.pending.put(job)
+            @command
+            def submit(self, job: str) -> None:
+                self.pending.put(job)
 
-    with jobs.pending.claim() as claim:  # blocks until an item is available
-        print(claim.item)
+        with jobs.pending.claim() as claim:  # blocks until an item is available
+            print(claim.item)
+
+    `len` and iteration leave out the items that are claimed.
     """
 
     def __init__(self, home: Home, name: str, item: Any) -> None:
