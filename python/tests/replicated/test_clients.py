@@ -109,6 +109,7 @@ def test_commands_and_queries_are_the_same_everywhere(shop):
 
 
 def test_a_query_waits_for_its_key(shop):
+    shop.deliver("c", 1, timeout=SECONDS)  # A new group answers no query until it has recorded the release.
     wait = started(lambda: shop.arrived("a", timeout=SECONDS))
     until(lambda: ASKED, "the query to wait")
     with pytest.raises(raft_engine.AbortedError):
