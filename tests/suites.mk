@@ -51,8 +51,11 @@ test-previous: ## Test against the previous release, which is built from Git his
 	@$(VENV_PYTHON) tests/compatibility/builds.py
 	@BUILT="$(TARGET)/checked" $(PYTEST) tests/compatibility/previous
 
+# Only an installed package loads its pytest plugin by itself, and the `checked` profile does not install it.
+PLUGIN := -p no:raft_engine -p raft_engine.pytest_plugin
+
 pytests: python ## Test the Python package and its examples
-	@$(PYTEST) python/tests examples/test_tickets.py examples/test_scheduler.py
+	@$(PYTEST) $(PLUGIN) python/tests examples/test_tickets.py examples/test_scheduler.py
 
 gunicorn: python ## Kill a web application's workers, members and machines KILLS=50 times
 	@$(PYTEST) examples/test_gunicorn.py
