@@ -578,6 +578,8 @@ enum {
     RAFT_ENUM_DIFFERENCE = 10,
     /** RAFT_HEALTH_... */
     RAFT_ENUM_HEALTH = 11,
+    /** RAFT_PLACEMENT_... */
+    RAFT_ENUM_PLACEMENT = 12,
 };
 
 /**
@@ -764,6 +766,66 @@ int32_t raft_group_cancel_transfer(raft_group *group, int64_t timeout_ms, raft_e
 
 /** Asynchronous version of raft_group_cancel_transfer. */
 int32_t raft_group_cancel_transfer_submit(raft_group *group, uint64_t tag, int64_t timeout_ms, raft_error **error);
+
+/* ---- Many groups ------------------------------------------------------------------------------------------------- */
+
+enum {
+    /** The group is in the data directory, and is waiting for you to start it. */
+    RAFT_PLACEMENT_STORED = 1,
+    /** The group is adding this server, which has none of its data. Start it with an empty state machine. */
+    RAFT_PLACEMENT_INVITED = 2,
+    /** The group is started. */
+    RAFT_PLACEMENT_RUNNING = 3,
+    /** The group has been stopped on this server, has failed, or cannot start in this data directory. */
+    RAFT_PLACEMENT_STOPPED = 4,
+    /** The group has removed this server, which can now discard its copy. */
+    RAFT_PLACEMENT_REMOVED = 5,
+    /** The group has been recovered or restored without this server. An operator can discard its copy. */
+    RAFT_PLACEMENT_SUPERSEDED = 6,
+    /** This server has discarded its copy. Remove any data that you store for the group. */
+    RAFT_PLACEMENT_DISCARDED = 7,
+    /** The group has been deleted on all servers. Remove any data that you store for it. */
+    RAFT_PLACEMENT_DELETED = 8,
+};
+
+/**
+ * Lists the groups that a server stores, runs, has been invited to, has discarded or knows to be deleted.
+ *
+ * - `each`: called on the calling thread once per group, in ID order. `placement` is RAFT_PLACEMENT_...
+ * - `user`: passed to `each`.
+ */
+int32_t raft_server_placements(raft_server *server, void (*each)(void *user, uint64_t group, uint32_t placement),
+                               void *user, raft_error **error);
+
+/**
+ * Waits for a group whose placement this function has not returned yet.
+ *
+ * - `timeout_ms`: how long to wait. Pass 0 to return immediately, or -1 for no limit.
+ * - `group`: receives the group's ID.
+ * - `placement`: receives RAFT_PLACEMENT_..., or 0 if nothing has changed within the timeout.
+ *
+ * The first calls return the groups in the data directory. If a placement changes several times between two calls,
+ * only the latest one is returned. If you start each stored or invited group with RAFT_START_RESTART, you need no list
+ * of your own. See docs/developing/many-groups.md.
+ *
+ * Must not be called from a callback.
+ *
+ * Errors: RAFT_ERR_CLOSED (which ends the wait).
+ */
+int32_t raft_server_next_placement(raft_server *server, int64_t timeout_ms, uint64_t *group, uint32_t *placement,
+                                   raft_error **error);
+
+/**
+ * Blocking. Discards this server's copy of a group that has removed it. The group need not be started, and can add the
+ * server again later. Succeeds at once if the server has no copy.
+ *
+ * The function returns once the group's leader has confirmed the removal, the log and snapshots are gone, and `destroy`
+ * has been called. It is safe to repeat after any outcome.
+ *
+ * Errors: RAFT_ERR_INVALID_STATE (the server is a member, or its copy may be the last one, which only `raftctl
+ * discard-group` can discard).
+ */
+int32_t raft_server_discard_group(raft_server *server, uint64_t group, int64_t timeout_ms, raft_error **error);
 
 /* ---- Closing, stopping and deleting ------------------------------------------------------------------------------ */
 

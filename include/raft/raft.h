@@ -909,7 +909,8 @@ enum {
      */
     RAFT_START_BOOTSTRAP = 1,
     /**
-     * Resume a group that is stored in the data directory.
+     * Resume a group that is stored in the data directory, or join one that has invited this server (see
+     * raft_server_next_placement).
      *
      * Named servers, which have the `name` and `initial_members` settings, also use this mode when the group is not in
      * their directory. If none of the initial members has the group, they bootstrap it together. Otherwise the server
@@ -919,8 +920,7 @@ enum {
     RAFT_START_RESTART = 2,
     /**
      * Join a group that is running on other servers. The server stays in RAFT_ROLE_BOOTSTRAPPING until it is added with
-     * raft_group_change_members on the leader. Its ID must never have been used in the group. If the directory already
-     * contains the group, that group is resumed.
+     * raft_group_change_members. If the directory already contains the group, that group is resumed.
      */
     RAFT_START_JOIN = 3,
     /**
@@ -962,8 +962,9 @@ typedef struct raft_group_options {
     /** Reserved; always 0. */
     uint32_t reserved0;
     /**
-     * For a new group, all initial members, including this server. NULL for RAFT_START_RESTART and RAFT_START_JOIN, or
-     * if the server has the `initial_members` setting.
+     * For a new group, all initial members, including this server. NULL for RAFT_START_RESTART and RAFT_START_JOIN.
+     * A named server lists some of its `initial_members`, each with the ID 0 and its name as `address`, or passes NULL
+     * for all of them.
      */
     const raft_member *members;
     /** The number of members. */

@@ -107,6 +107,8 @@
 #ifndef RAFT_RAFT_HPP
 #define RAFT_RAFT_HPP
 
+#include <optional>
+
 #include <raft/detail/callbacks.hpp>
 
 namespace raft {
@@ -407,6 +409,12 @@ struct options {
     raft::log_level log_level = raft::log_level::warning;
 };
 
+/// A group, and its state on one server.
+struct group_placement {
+    std::uint64_t group = 0;
+    raft::placement placement{};
+};
+
 /// A server in this process: a data directory, a listen address, and the groups that use them.
 ///
 /// The destructor closes the server, which waits for any running callback, completes all pending requests, and destroys
@@ -445,7 +453,8 @@ public:
     }
 
     /// Bootstraps a new group with these members, or resumes the group if it exists in the data directory. Use the same
-    /// arguments on every start. If the server has the `name` and `initial_members` settings, leave `members` empty.
+    /// arguments on every start. If the server has the `name` and `initial_members` settings, list some of those members
+    /// as `{0, name}`, or leave `members` empty for all of them.
     returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
                                     std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {}) {
         return start_new(detail::starting(id, RAFT_START_BOOTSTRAP), members, std::move(machine), settings);
@@ -468,7 +477,7 @@ public:
         return start_new(detail::restoring(id, backup_path, backup_group), members, std::move(machine), settings);
     }
 
-    /// Resumes a group that exists in the data directory.
+    /// Resumes a group that exists in the data directory, or joins one that has invited this server.
     returned<group> restart_group(std::uint64_t id, std::unique_ptr<state_machine> machine) {
         return start(detail::restarting(id), std::move(machine));
     }
@@ -479,6 +488,40 @@ public:
                                std::unique_ptr<state_machine> machine) {
         const std::vector<const char *> native = detail::native(contacts);
         return start(detail::joining(id, native), std::move(machine));
+    }
+
+    /// Lists the groups that this server stores, runs, has been invited to, has discarded or knows to be deleted.
+    returned<std::vector<group_placement>> placements() const {
+        using list = std::vector<group_placement>;
+        const auto each = [](void *user, std::uint64_t id, std::uint32_t state) noexcept {
+            static_cast<list *>(user)->push_back({id, static_cast<placement>(state)});
+        };
+
+        list found;
+        raft_error *error = nullptr;
+        if (raft_server_placements(get(), each, &found, &error) != RAFT_OK)
+            return detail::fail<list>(detail::take(error));
+        return found;
+    }
+
+    /// Waits for a group whose placement this function has not returned yet, starting with the groups in the data
+    /// directory. Returns nothing after `timeout`, and fails once the server is closed. If you call restart_group for
+    /// each stored or invited group, you need no list of your own.
+    returned<std::optional<group_placement>> next_placement(milliseconds timeout = forever) {
+        using next = std::optional<group_placement>;
+        std::uint64_t id = 0;
+        std::uint32_t state = 0;
+        raft_error *error = nullptr;
+        if (raft_server_next_placement(get(), detail::limit(timeout), &id, &state, &error) != RAFT_OK) {
+            return detail::fail<next>(detail::take(error));
+        }
+        return state == 0 ? next() : next({id, static_cast<placement>(state)});
+    }
+
+    /// Discards this server's copy of a group that has removed it. Blocks until the group's leader has confirmed that,
+    /// and the state machine has been destroyed.
+    returned<void> discard_group(std::uint64_t id, milliseconds timeout) {
+        return detail::call<void>(raft_server_discard_group, get(), id, detail::limit(timeout));
     }
 
     returned<server_status> status() const { return detail::status<raft_server_info>(raft_server_status, get()); }

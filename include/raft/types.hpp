@@ -299,6 +299,27 @@ enum class disk : std::uint32_t {
     buffered = RAFT_DISK_BUFFERED,
 };
 
+/// The state of a group on one server.
+enum class placement : std::uint32_t {
+    none = 0,
+    /// The group is in the data directory, and is waiting for you to start it.
+    stored = RAFT_PLACEMENT_STORED,
+    /// The group is adding this server, which has none of its data. Start it with an empty state machine.
+    invited = RAFT_PLACEMENT_INVITED,
+    /// The group is started.
+    running = RAFT_PLACEMENT_RUNNING,
+    /// The group has been stopped on this server, has failed, or cannot start in this data directory.
+    stopped = RAFT_PLACEMENT_STOPPED,
+    /// The group has removed this server, which can now discard its copy.
+    removed = RAFT_PLACEMENT_REMOVED,
+    /// The group has been recovered or restored without this server. An operator can discard its copy.
+    superseded = RAFT_PLACEMENT_SUPERSEDED,
+    /// This server has discarded its copy. Remove any data that you store for the group.
+    discarded = RAFT_PLACEMENT_DISCARDED,
+    /// The group has been deleted on all servers. Remove any data that you store for it.
+    deleted = RAFT_PLACEMENT_DELETED,
+};
+
 /// Returns the name of a value, such as "leader".
 inline const char *name(errc value) { return raft_enum_name(RAFT_ENUM_STATUS, static_cast<std::int32_t>(value)); }
 inline const char *name(outcome value) { return raft_enum_name(RAFT_ENUM_OUTCOME, static_cast<std::uint32_t>(value)); }
@@ -310,6 +331,7 @@ inline const char *name(event_kind value) { return raft_enum_name(RAFT_ENUM_EVEN
 inline const char *name(check_result value) { return raft_enum_name(RAFT_ENUM_CHECK, static_cast<std::uint32_t>(value)); }
 inline const char *name(digest_answer value) { return raft_enum_name(RAFT_ENUM_DIGEST, static_cast<std::uint32_t>(value)); }
 inline const char *name(disk value) { return raft_enum_name(RAFT_ENUM_DISK, static_cast<std::uint32_t>(value)); }
+inline const char *name(placement value) { return raft_enum_name(RAFT_ENUM_PLACEMENT, static_cast<std::uint32_t>(value)); }
 
 /// One member of a group.
 struct member {

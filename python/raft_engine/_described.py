@@ -154,6 +154,30 @@ class DigestAnswer(enum.Enum):
     MISSING = "missing"
 
 
+class Placement(enum.Enum):
+    """The state of a group on one server.
+
+    Attributes:
+        STORED: The group is in the data directory, and is waiting for you to start it.
+        INVITED: The group is adding this server, which has none of its data. Start it with an empty state machine.
+        RUNNING: The group is started.
+        STOPPED: The group has been stopped on this server, has failed, or cannot start in this data directory.
+        REMOVED: The group has removed this server, which can now discard its copy.
+        SUPERSEDED: The group has been recovered or restored without this server. An operator can discard its copy.
+        DISCARDED: This server has discarded its copy. Remove any data that you store for the group.
+        DELETED: The group has been deleted on all servers. Remove any data that you store for it.
+    """
+
+    STORED = "stored"
+    INVITED = "invited"
+    RUNNING = "running"
+    STOPPED = "stopped"
+    REMOVED = "removed"
+    SUPERSEDED = "superseded"
+    DISCARDED = "discarded"
+    DELETED = "deleted"
+
+
 @dataclass(frozen=True)
 class GroupState:
     """The status of a group on this server.

@@ -113,6 +113,13 @@ class Operator:
         """Stop a group on the connected server. Only that server's application can restart it. See `Group.stop`."""
         self._native.stop_group(group, self._timeout)
 
+    def discard_group(self, group: int, *, accept_data_loss: bool = False) -> None:
+        """Discard the connected server's copy of a group. See `Server.discard_group`.
+
+        With `accept_data_loss`, the copy is discarded even if it may be the last one, or has been superseded.
+        """
+        self._native.discard_group(group, accept_data_loss, self._timeout)
+
     def delete_group(self, group: int) -> None:
         """Delete a group on all members. See `Group.delete`."""
         self._native.delete_group(group, self._timeout)

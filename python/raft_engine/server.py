@@ -9,7 +9,7 @@ import threading
 import warnings
 import weakref
 from _queue import SimpleQueue  # gevent and eventlet replace the one in `queue`.
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -28,9 +28,28 @@ from .errors import ClosedError, ConfigError, InCallbackError, StoppedError
 from .evaluation import EvaluatingStateMachine
 from .group import Group
 from .machine import StateMachine
-from .types import BackupSource, GroupSettings, Member, ServerStatus
+from .types import BackupSource, GroupSettings, Member, Placement, ServerStatus
 
 __all__ = ["Node", "Opening", "Server", "generate_secret"]
+
+_SIGNAL_CHECK_SECONDS = 0.1
+
+
+def _initial_members(given: Mapping[int, str] | Iterable[Member] | Iterable[str]) -> tuple[Member, ...]:
+    """Convert a member list. A named server becomes a member with the ID 0 and its name as the address."""
+    if isinstance(given, Mapping):
+        return to_members(given)
+    if isinstance(given, str):
+        raise TypeError(f"members must be a list or a dict, not the string {given!r}")
+
+    def member(row: Member | str) -> Member:
+        if not isinstance(row, str):
+            return row
+        if ":" in row:
+            raise TypeError(f"members must be a dict of addresses by ID, or a list of names, but it contains {row!r}")
+        return Member(0, row)
+
+    return to_members([member(row) for row in given])
 
 
 def generate_secret() -> str:
@@ -105,7 +124,7 @@ class Server(ProcessLocal):
     def start_group(
         self,
         state_machine: StateMachine,
-        members: Mapping[int, str] | Iterable[Member] | None = None,
+        members: Mapping[int, str] | Iterable[Member] | Iterable[str] | None = None,
         group: int = 1,
         *,
         group_settings: GroupSettings | None = None,
@@ -116,8 +135,8 @@ class Server(ProcessLocal):
         """Start a group on this server by bootstrapping it, joining it, or resuming it after a restart.
 
         Pass the same arguments on every start. If the data directory already contains the group, the group resumes. If
-        you pass neither `members` nor `join`, the directory must contain the group or the server must have the
-        `initial_members` setting.
+        you pass neither `members` nor `join`, the directory must contain the group, the group must have invited this
+        server (see `watch_placements`), or the server must have the `initial_members` setting.
 
         Blocks until the state machine has restored this server's latest snapshot, unless that has to be repaired first.
         The group may not be bootstrapped yet. See `Group.wait_for_leader`.
@@ -125,7 +144,8 @@ class Server(ProcessLocal):
         Args:
             state_machine: The state machine that the group replicates.
             members: The initial members of a new group, including this server, as a dict of addresses by ID or a list
-                of `Member`. All of them must pass the same members.
+                of `Member`. A named server passes a list of names from `initial_members`, or nothing for all of them.
+                All members must pass the same list.
             group: The group's ID within the cluster.
             group_settings: The settings for a new group. Must be identical on all members.
             join: The `host:port` addresses of one or more members of an existing group to join. Replaces `members`, and
@@ -161,9 +181,10 @@ class Server(ProcessLocal):
         refuse_unrestorable_snapshots(state_machine)
 
         applied = state_machine.applied_revision()
-        initial = None if members is None else to_members(members)
+        initial = None if members is None else _initial_members(members)
         start = start_row(initial, group_settings, join, adopt, restore)
-        bridge = Bridge(state_machine, initial or (), is_joining=join is not None, directory=self._directory)
+        with_ids = [member for member in initial or () if member.id != 0]
+        bridge = Bridge(state_machine, with_ids, is_joining=join is not None, directory=self._directory)
 
         native = self._native.start_group(group, bridge, bridge.initial_state(applied), start)
         self._running.add(group, bridge)
@@ -176,6 +197,42 @@ class Server(ProcessLocal):
             started.stop()  # The caller has no other way to release the group.
             raise
         return started
+
+    def placements(self) -> dict[int, Placement]:
+        """Return the groups that this server stores, runs, has been invited to, has discarded or knows to be deleted."""
+        return {group: Placement(name) for group, name in self._native.placements()}
+
+    def watch_placements(self) -> Iterator[tuple[int, Placement]]:
+        """Yield each group in the data directory, and then each group whose placement changes, until the server closes.
+
+            for group, placement in server.watch_placements():
+                if placement in (Placement.STORED, Placement.INVITED):
+                    shards[group] = server.start_group(Shard(), group=group)
+
+        Blocks in between, so run the loop on a thread of its own. Each change goes to only one such loop. If a
+        placement changes several times while the loop is busy, only the latest one is yielded.
+        """
+        refuse_in_callback("watch_placements")
+        while self._running.must_close():
+            try:
+                change = self._native.next_placement(_SIGNAL_CHECK_SECONDS)
+            except ClosedError:
+                return
+            if change is not None:
+                yield change[0], Placement(change[1])
+
+    def discard_group(self, group: int, timeout: float | None = 10.0) -> None:
+        """Discard this server's copy of a group that has removed it. The group can add the server again later.
+
+        Blocks until the group's leader has confirmed the removal, and the log and snapshots are gone. The group need
+        not be started. Does nothing if the server has no copy.
+
+        Raises:
+            InvalidRequestError: The server is a member, or its copy may be the last one, which only an operator can
+                discard.
+        """
+        refuse_in_callback("discard_group")
+        self._native.discard_group(group, timeout)
 
     def status(self) -> ServerStatus:
         """Return the server's status. Never blocks, and works even after `close`."""

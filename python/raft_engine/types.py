@@ -15,6 +15,7 @@ from ._described import (
     GroupState,
     MemberHealth,
     MemberRole,
+    Placement,
     Role,
 )
 from .errors import RequestError
@@ -48,6 +49,7 @@ __all__ = [
     "MemberHealth",
     "MemberRole",
     "PastEvent",
+    "Placement",
     "RemoveMember",
     "ReplicaDigest",
     "ResetWallTime",

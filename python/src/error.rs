@@ -89,11 +89,19 @@ pub(crate) fn operator(py: Python<'_>, error: OperatorError) -> PyErr {
     exception.map_or_else(|error| error, PyErr::from_value)
 }
 
+/// Returns the exception for a blocking call that does not involve the state machine.
+pub(crate) fn call(py: Python<'_>, error: CallError) -> PyErr {
+    match error {
+        CallError::NotApplied(reason) => operator(py, OperatorError::NotApplied(reason)),
+        CallError::Unknown(reason) => operator(py, OperatorError::Unknown(reason)),
+        CallError::Refused(error) => refused(error),
+        other => pyo3::exceptions::PyOSError::new_err(other.to_string()),
+    }
+}
+
 pub(crate) fn backup(py: Python<'_>, error: BackupError<CallError>) -> PyErr {
     match error {
-        BackupError::Source(CallError::NotApplied(reason)) => operator(py, OperatorError::NotApplied(reason)),
-        BackupError::Source(CallError::Unknown(reason)) => operator(py, OperatorError::Unknown(reason)),
-        BackupError::Source(CallError::Refused(error)) => refused(error),
+        BackupError::Source(error) => call(py, error),
         BackupError::Io(error) => error.into(),
         other => pyo3::exceptions::PyOSError::new_err(other.to_string()),
     }

@@ -111,6 +111,10 @@ impl Operator {
         self.ask(py, timeout, |operator, timeout| operator.stop_group(GroupId(group), timeout))
     }
 
+    fn discard_group(&self, py: Python<'_>, group: u64, accepts_data_loss: bool, timeout: Option<f64>) -> PyResult<()> {
+        self.ask(py, timeout, |operator, timeout| operator.discard_group(GroupId(group), accepts_data_loss, timeout))
+    }
+
     fn delete_group(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<()> {
         self.ask(py, timeout, |operator, timeout| operator.delete_group(GroupId(group), timeout))
     }

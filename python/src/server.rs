@@ -8,11 +8,11 @@ use std::time::Duration;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use raft_engine::{
-    ApplyBudget, BackupSource, Config, Dispatch, DispatchError, GroupId, Log, MemberSpec, ServerId, StartMode,
-    StateMachine,
+    ApplyBudget, BackupSource, Config, Dispatch, DispatchError, GroupId, Log, MemberSpec, ServerId, ServerName,
+    StartMode, StateMachine,
 };
 
-use crate::change::{MemberRow, SettingsRow, priority_from, settings};
+use crate::change::{MemberRow, SettingsRow, duration, priority_from, settings};
 use crate::coordination::{self, Kv};
 use crate::group::Group;
 use crate::log::{Line, Lines};
@@ -92,6 +92,22 @@ impl Server {
         started.map(|client| Kv::new(client, Some(self.process))).map_err(error::coordination)
     }
 
+    fn placements(&self) -> PyResult<Vec<(u64, &'static str)>> {
+        self.process.check()?;
+        Ok(self.server.placements().into_iter().map(|(group, placement)| (group.0, placement.name())).collect())
+    }
+
+    fn next_placement(&self, py: Python<'_>, timeout: f64) -> PyResult<Option<(u64, &'static str)>> {
+        let timeout = duration(Some(timeout))?;
+        let next = py.detach(|| self.server.next_placement(timeout)).map_err(error::refused)?;
+        Ok(next.map(|(group, placement)| (group.0, placement.name())))
+    }
+
+    fn discard_group(&self, py: Python<'_>, group: u64, timeout: Option<f64>) -> PyResult<()> {
+        let timeout = duration(timeout)?;
+        py.detach(|| self.server.discard_group(GroupId(group), timeout)).map_err(|error| error::call(py, error))
+    }
+
     /// Runs callbacks until the server is closed. Only those that call Python need the GIL.
     fn dispatch(&self, py: Python<'_>) -> PyResult<()> {
         let ended = py.detach(|| {
@@ -142,6 +158,9 @@ fn start_mode((members, group_settings, contacts, adopts, backup): StartRow) -> 
         (None, None) => StartMode::Restart,
         (Some(members), None) => {
             let member = |(id, address, metadata, priority)| {
+                if let Some(name) = ServerName::new(String::as_str(&address)).filter(|_| id == 0) {
+                    return Ok(MemberSpec::named(name));
+                }
                 let priority = priority_from(priority)?;
                 Ok(MemberSpec::new(ServerId(id), address).with_priority(priority).with_metadata(metadata))
             };

@@ -186,7 +186,9 @@ pub use machine::state_machine::{
 pub use raft_proto::{
     apply::Command,
     endpoint::{BackupSource, HostEvent as Event, MemberSpec, StartMode},
-    types::{Deadline, EXISTING_DATA, ElectionReason, GroupSettings, GroupStatus, GroupTime, MemberHealth, Role},
+    types::{
+        Deadline, EXISTING_DATA, ElectionReason, GroupSettings, GroupStatus, GroupTime, MemberHealth, Placement, Role,
+    },
 };
 
 // Poll mode, in which the application fetches its state machine's tasks.
@@ -251,6 +253,8 @@ pub use raft_proto::types::{
 ///
 /// This module is for tools, monitoring and scripts. An application that embeds a server uses [`Group`] instead.
 pub mod operator {
+    #[doc(hidden)]
+    pub use crate::client::operator::Holdings;
     #[doc(inline)]
     pub use crate::client::operator::{
         ConnectFailure, Credentials, InactiveGroups, Operator, OperatorError, ServerReport,

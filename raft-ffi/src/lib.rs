@@ -23,6 +23,7 @@ pub mod evaluate;
 pub mod group;
 pub mod monitoring;
 pub mod names;
+pub mod placement;
 pub mod poll;
 pub mod propose;
 pub mod read;

@@ -26,6 +26,8 @@ pub const RAFT_ENUM_DISK: u32 = 9;
 pub const RAFT_ENUM_DIFFERENCE: u32 = 10;
 /// RAFT_HEALTH_...
 pub const RAFT_ENUM_HEALTH: u32 = 11;
+/// RAFT_PLACEMENT_...
+pub const RAFT_ENUM_PLACEMENT: u32 = 12;
 
 /// Returns the human-readable name of a constant, or "?" if the value is unknown. For example,
 /// raft_enum_name(RAFT_ENUM_ROLE, RAFT_ROLE_LEADER) returns "leader". Status codes use their C names, such as

@@ -4,7 +4,7 @@ use std::ffi::c_char;
 use std::ptr;
 
 use raft_engine::{
-    BackupSource, Group, GroupId, GroupSettings, InitialState, MemberSpec, ServerId, StartError, StartMode,
+    BackupSource, Group, GroupId, GroupSettings, InitialState, MemberSpec, ServerId, ServerName, StartError, StartMode,
 };
 
 use crate::config::{raft_setting, read_settings};
@@ -36,7 +36,8 @@ const MAX_METADATA_BYTES: usize = 1024;
 /// (RAFT_EVENT_REFUSED) and it stays in RAFT_ROLE_BOOTSTRAPPING. Add a server with a new ID instead, or use named
 /// servers.
 pub const RAFT_START_BOOTSTRAP: u32 = 1;
-/// Resume a group that is stored in the data directory.
+/// Resume a group that is stored in the data directory, or join one that has invited this server (see
+/// raft_server_next_placement).
 ///
 /// Named servers, which have the `name` and `initial_members` settings, also use this mode when the group is not in
 /// their directory. If none of the initial members has the group, they bootstrap it together. Otherwise the server
@@ -44,8 +45,7 @@ pub const RAFT_START_BOOTSTRAP: u32 = 1;
 /// without members behaves the same way, but also accepts group settings.
 pub const RAFT_START_RESTART: u32 = 2;
 /// Join a group that is running on other servers. The server stays in RAFT_ROLE_BOOTSTRAPPING until it is added with
-/// raft_group_change_members on the leader. Its ID must never have been used in the group. If the directory already
-/// contains the group, that group is resumed.
+/// raft_group_change_members. If the directory already contains the group, that group is resumed.
 pub const RAFT_START_JOIN: u32 = 3;
 /// Like RAFT_START_BOOTSTRAP, but the state machine's current state becomes the group's first snapshot, which the other
 /// members receive. Requires the snapshot callbacks, and RAFT_EXISTING_DATA as `applied_revision`.
@@ -79,8 +79,9 @@ pub struct raft_group_options {
     pub mode: u32,
     /// Reserved; always 0.
     pub reserved0: u32,
-    /// For a new group, all initial members, including this server. NULL for RAFT_START_RESTART and RAFT_START_JOIN, or
-    /// if the server has the `initial_members` setting.
+    /// For a new group, all initial members, including this server. NULL for RAFT_START_RESTART and RAFT_START_JOIN.
+    /// A named server lists some of its `initial_members`, each with the ID 0 and its name as `address`, or passes NULL
+    /// for all of them.
     pub members: *const raft_member,
     /// The number of members.
     pub member_count: usize,
@@ -303,7 +304,10 @@ pub(crate) unsafe fn mode(start: &raft_group_options) -> Result<StartMode, Failu
 /// The pointers in `given` must meet the requirements in the header.
 unsafe fn member(given: &raft_member) -> Result<MemberSpec, Failure> {
     if given.id == 0 {
-        return Err(argument("a member's ID must not be 0"));
+        // SAFETY: guaranteed by the caller.
+        let name = unsafe { text(given.address, "address") }.ok().and_then(ServerName::new);
+        let wrong = || argument("a member's ID must not be 0, unless `address` is the name of a named server");
+        return name.map(MemberSpec::named).ok_or_else(wrong);
     }
     if given.role != 0 && given.role != RAFT_MEMBER_VOTER {
         return Err(argument(format!("member {}: initial members must be voters", given.id)));

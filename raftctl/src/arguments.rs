@@ -1,6 +1,7 @@
 //! Command-line definition. The doc comments in this file become the help text and the manual page.
 
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -56,13 +57,21 @@ impl Arguments {
             );
         }
 
-        // RAFT_GROUP is set for other commands, and must not narrow a backup.
+        // RAFT_GROUP is set for other commands, and must not narrow a backup or a restore.
         let mut arguments = Self::from_arg_matches(&matches)?;
         if let Command::Backup(backup) = &mut arguments.command
             && has_group
             && !backup.all_groups
         {
             backup.groups.push(arguments.target.group);
+        }
+        if let Command::Restore(restore) = &mut arguments.command
+            && has_group
+        {
+            restore.groups.push(arguments.target.group);
+        }
+        if has_group && matches!(&arguments.command, Command::Change(change) if change.pacing().is_some()) {
+            return Err(command.error(ErrorKind::ArgumentConflict, "this command changes all groups: remove --group"));
         }
         Ok(arguments)
     }
@@ -99,7 +108,7 @@ pub(crate) struct Target {
     /// Where to allow unencrypted connections, if the cluster has no secret
     #[arg(long, global = true, value_name = "WHERE", value_parser = ["loopback", "anywhere"])]
     pub(crate) plaintext: Option<String>,
-    /// Request timeout. Defaults to 60 for changes, 10 for consistency checks and for a backup's member to make
+    /// Request timeout. Defaults to 60 for changes, 3600 per group for changes of all groups, 10 for consistency checks and for a backup's member to make
     /// progress, 5 for keys and locks, and 2 otherwise. By default, commands other than backup wait only briefly for a
     /// member that its peers have not heard from either
     #[arg(long, global = true, value_name = "SECONDS", value_parser = seconds)]
@@ -271,10 +280,11 @@ pub(crate) enum Change {
     ///
     /// Do not run it automatically at startup, because it would then replace lost data with an empty cluster.
     Init,
-    /// Add or replace a server. The new server must already be running with an empty data directory, waiting to be
-    /// added
+    /// Add or replace a server. The server must already be running, and may have been a member before
+    ///
+    /// With --all-groups, it is added to every group, or to every group of the member that it replaces.
     Add {
-        /// An ID that the group has never used, or the ID of a learner to promote to voter
+        /// ID of the server to add, or of a learner to promote to voter
         id: u64,
         /// Address at which the other members connect to the server
         #[arg(value_name = "HOST:PORT")]
@@ -288,12 +298,16 @@ pub(crate) enum Change {
         /// Application data for this member, often its client address. `raftctl members` shows the existing values
         #[arg(long, value_name = "TEXT")]
         metadata: Option<String>,
+        #[command(flatten)]
+        scope: AllGroups,
     },
-    /// Remove a member, or give up a voter that a restore or recovery left out. A member's ID can never be reused
+    /// Remove a member, or give up a voter that a restore or recovery left out
     Remove {
         /// Member ID or name
         #[arg(value_name = "MEMBER")]
         id: MemberRef,
+        #[command(flatten)]
+        scope: AllGroups,
     },
     /// Change a member's address
     Move {
@@ -303,6 +317,27 @@ pub(crate) enum Change {
         /// New address at which the other members connect to it
         #[arg(value_name = "HOST:PORT")]
         member_address: String,
+        #[command(flatten)]
+        scope: AllGroups,
+    },
+    /// Move all groups of a server to the other servers, and discard its copies
+    ///
+    /// Each group goes to the server with the fewest groups that does not have it yet. To use a server that has no
+    /// group, add it to --address. Repeat the command to continue after an interruption.
+    Drain {
+        /// Member ID or name. The server does not need to be running
+        #[arg(value_name = "MEMBER")]
+        id: MemberRef,
+        #[command(flatten)]
+        pacing: Pacing,
+    },
+    /// Move groups between servers until all have about the same number, and discard the copies left behind
+    ///
+    /// Each group keeps its number of members. To use a server that has no group, add it to --address. Repeat the
+    /// command to continue after an interruption.
+    Rebalance {
+        #[command(flatten)]
+        pacing: Pacing,
     },
     /// Set a voter's leadership priority. Leadership returns to the voter with the highest priority
     Priority {
@@ -348,6 +383,16 @@ pub(crate) enum Change {
         #[arg(long = "i-accept-that-data-may-be-lost")]
         is_accepted: bool,
     },
+    /// Discard the copy of a group on the server at --address, which the group has removed or was recovered without
+    ///
+    /// The server's other groups are not affected, and it can be added to the group again.
+    DiscardGroup {
+        /// ID of the group to discard. --group is ignored
+        id: u64,
+        /// Proceed even if this may be the last copy of some commands
+        #[arg(long = "i-accept-that-data-may-be-lost")]
+        is_accepted: bool,
+    },
     /// Delete a group and all its data from every member. Its ID can never be reused
     DeleteGroup {
         /// ID of the group to delete. --group is ignored
@@ -365,6 +410,44 @@ pub(crate) enum Change {
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = setting)]
         settings: Vec<(String, String)>,
     },
+}
+
+impl Change {
+    /// Returns how to proceed if the change applies to all groups.
+    pub(crate) fn pacing(&self) -> Option<Pacing> {
+        match *self {
+            Self::Add { scope, .. } | Self::Remove { scope, .. } | Self::Move { scope, .. } => {
+                scope.all_groups.then_some(Pacing { parallel: scope.parallel, dry_run: scope.dry_run })
+            }
+            Self::Drain { pacing, .. } | Self::Rebalance { pacing } => Some(pacing),
+            _ => None,
+        }
+    }
+}
+
+const PARALLEL: NonZeroUsize = NonZeroUsize::new(4).unwrap();
+
+#[derive(Args, Clone, Copy)]
+pub(crate) struct AllGroups {
+    /// Change all groups instead of --group. Repeat the command to continue after an interruption
+    #[arg(long)]
+    all_groups: bool,
+    /// Number of groups to change at the same time
+    #[arg(long, value_name = "COUNT", default_value_t = PARALLEL, requires = "all_groups")]
+    parallel: NonZeroUsize,
+    /// Only print the changes
+    #[arg(long, requires = "all_groups")]
+    dry_run: bool,
+}
+
+#[derive(Args, Clone, Copy)]
+pub(crate) struct Pacing {
+    /// Number of groups to change at the same time
+    #[arg(long, value_name = "COUNT", default_value_t = PARALLEL)]
+    pub(crate) parallel: NonZeroUsize,
+    /// Only print the changes
+    #[arg(long)]
+    pub(crate) dry_run: bool,
 }
 
 #[derive(Args)]
@@ -508,6 +591,9 @@ pub(crate) struct Restore {
     /// Server name, if the cluster uses named servers
     #[arg(long)]
     pub(crate) name: Option<String>,
+    /// Restore only these groups, separated by commas, so that other servers can restore the rest
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    pub(crate) groups: Vec<u64>,
     /// Address at which the other members connect to the server. Defaults to the address in the backup
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) member_address: Option<String>,

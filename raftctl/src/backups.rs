@@ -230,6 +230,7 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     (options.id, options.name, options.address, options.cluster) =
         (*id, name.clone(), member_address.clone(), target.cluster.clone());
     options.metadata = metadata.clone().map(String::into_bytes);
+    options.groups = arguments.groups.iter().copied().map(GroupId).collect();
     options.recovery = RecoveryOptions::new(*revision_floor, *holders_gone);
     options.recovery.pauses_timers = arguments.pause_timers;
 
@@ -297,6 +298,11 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
             list(groups)
         ),
     };
+    let is_skipped = |id: &GroupId| groups.iter().all(|restored| restored.group != *id);
+    let skipped = match list(backup.groups.iter().map(|it| it.group).filter(is_skipped)) {
+        none if none.is_empty() => none,
+        skipped => format!("\n  Restore each of these groups on exactly one other server: {skipped}."),
+    };
     let unconfirmed = match &backup.unconfirmed[..] {
         [] => String::new(),
         groups => format!("\n  The state of these groups was unconfirmed when the backup was taken: {}.", list(groups)),
@@ -305,8 +311,8 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
         "Restored {} as the data directory of server {} in cluster {cluster}, with the state as of {}. \
          Revisions continue after {revision}.\n  What to do:\n    \
          1. {old}.\n    \
-         2. Start this server with every group and without application-managed state on disk. Check your data.\n    \
-         3. {others}{commands}{locks}{omitted}{unconfirmed}{}{}",
+         2. Start this server with its groups and without application-managed state on disk. Check your data.\n    \
+         3. {others}{commands}{locks}{skipped}{omitted}{unconfirmed}{}{}",
         quoted(directory.display()),
         name.as_ref().map_or(server.to_string(), plain),
         began(&backup),

@@ -12,7 +12,7 @@ use crate::connection::{connect, explain};
 use crate::output::{Exit, Failure, Output, check_result_name, list, with_names};
 use crate::status::answered;
 use crate::survey::{Scope, credentials, timeout};
-use crate::{abandon, init};
+use crate::{abandon, init, placement};
 
 /// The default timeout for a change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,6 +20,10 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<Exit, Failure> {
+    if let Some(pacing) = change.pacing() {
+        return placement::change_all(target, &change, pacing, output);
+    }
+
     let group = GroupId(target.group);
     let limit = target.timeout.unwrap_or(CHANGE_TIMEOUT);
     let change_members = |changes, text: String| {
@@ -30,7 +34,7 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
 
     match change {
         Change::Init => init::init(target, limit, output),
-        Change::Add { id, member_address: address, replace, learner, metadata } => {
+        Change::Add { id, member_address: address, replace, learner, metadata, .. } => {
             let replace = replace.map(|member| resolve(target, member)).transpose()?;
             if replace == Some(id) {
                 let problem = format!("server {id} cannot replace itself: give the new server another ID");
@@ -55,12 +59,15 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
             let instead = replace.map(|old| format!(", replacing server {old}")).unwrap_or_default();
             change_members(changes, format!("server {id} is now a member{instead}"))
         }
-        Change::Remove { id } => {
+        Change::Remove { id, .. } => {
             let id = resolve(target, id)?;
-            let text = format!("server {id} is no longer a member; stop it unless it belongs to other groups");
+            let text = format!(
+                "server {id} is no longer a member. If it has other groups, free its space with `raftctl discard-group \
+                 {group}`; otherwise stop it"
+            );
             change_members(vec![MemberChange::Remove { id: ServerId(id) }], text)
         }
-        Change::Move { id, member_address: address } => {
+        Change::Move { id, member_address: address, .. } => {
             let id = resolve(target, id)?;
             let text = format!("server {id} now has address {address}");
             change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], text)
@@ -101,6 +108,8 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         Change::AbandonGroup { id, is_accepted } => {
             abandon::abandon_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
         }
+        Change::DiscardGroup { id, is_accepted } => placement::discard_group(target, GroupId(id), is_accepted, output),
+        Change::Drain { .. } | Change::Rebalance { .. } => unreachable!("these apply to all groups"),
         Change::DeleteGroup { id, is_accepted } => {
             delete_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
         }

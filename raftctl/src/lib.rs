@@ -15,6 +15,7 @@
 //! | `backups` | Creates, verifies and restores backups |
 //! | `view/` | Serves the web page that displays surveys |
 //! | `changes` | Commands that change a group |
+//! | `placement/` | Commands that change many groups, or discard a copy |
 //! | `init` | Creates a cluster |
 //! | `abandon` | Abandons a bootstrap that is stuck |
 //! | `keys` | Client commands for `libraft-coordination` |
@@ -40,6 +41,7 @@ mod keys;
 mod log;
 mod manual;
 mod output;
+mod placement;
 mod recover;
 mod reports;
 mod secret;

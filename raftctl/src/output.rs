@@ -52,6 +52,11 @@ impl Failure {
     pub(crate) fn usage(message: impl Display) -> Self {
         Self { exit: Exit::Usage, message: message.to_string() }
     }
+
+    /// Changes the message, but not the exit code.
+    pub(crate) fn reworded(self, reword: impl FnOnce(String) -> String) -> Self {
+        Self { message: reword(self.message), ..self }
+    }
 }
 
 impl Display for Failure {

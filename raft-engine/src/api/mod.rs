@@ -12,6 +12,7 @@ pub(crate) mod history;
 mod listener;
 pub(crate) mod offline;
 mod offline_disk;
+mod placement;
 pub(crate) mod restore;
 pub(crate) mod server;
 pub(crate) mod sessions;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use raft_proto::endpoint::{BackupReader, BackupReport};
 use raft_proto::offline::{Restore, RestoreRefusal, RestoreRequest, RestoredGroup};
-use raft_proto::types::{ClusterId, RecoveryOptions, ServerId, ServerName};
+use raft_proto::types::{ClusterId, GroupId, RecoveryOptions, ServerId, ServerName};
 
 use super::backup::{BackupError, next_piece, sync_parent_directory, with_suffix};
 use super::offline_disk::OfflineDisk;
@@ -36,6 +36,9 @@ pub struct RestoreOptions {
     /// The cluster name. A name other than the one in the backup creates a clone, which cannot communicate with the
     /// original cluster.
     pub cluster: Option<String>,
+    /// The groups to restore, or none for all of them. The others can be restored on other servers, and cannot start
+    /// empty on this one.
+    pub groups: Vec<GroupId>,
     /// The same options as for [`recover_quorum`](crate::offline::recover_quorum).
     pub recovery: RecoveryOptions,
 }
@@ -66,7 +69,7 @@ fn disk_error(error: impl ToString) -> Error {
 
 /// Creates a data directory from a backup. Blocks until the directory is durable.
 ///
-/// The new server is the only member of every group in the backup, and becomes the leader when it is started.
+/// The new server is the only member of every group that it restores, and becomes the leader when it is started.
 /// `progress` is called with the number of bytes read so far.
 ///
 /// Groups that the backup lists as deleted remain deleted. Groups that it omitted cannot be bootstrapped again unless
@@ -197,6 +200,7 @@ fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRe
     }
 
     let metadata = options.metadata.clone().or((cluster != original).then(Vec::new));
+    let groups = (!options.groups.is_empty()).then(|| options.groups.iter().copied().collect());
     let (address, options) = (options.address.clone(), options.recovery);
     let newest_format = crate::config::default_settings().newest_format;
     Ok(RestoreRequest {
@@ -206,6 +210,7 @@ fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRe
         name,
         address,
         metadata,
+        groups,
         options,
         clock: Clock::new().wall().1,
     })

@@ -312,7 +312,7 @@ impl Dispatcher {
         }
 
         let backlog = std::mem::take(&mut machine.backlog);
-        machine.release();
+        shared.placements.release(&machine.release());
         for work in backlog {
             self.accept_for(group, work, shared);
         }

@@ -126,6 +126,9 @@ impl EventLoop {
         sockets: Ports,
         disk: Disk,
     ) -> Self {
+        for (group, placement) in endpoint.placements() {
+            shared.placements.publish(group, Some(placement));
+        }
         Self {
             endpoint,
             clock,
@@ -515,8 +518,10 @@ impl EventLoop {
                     let Some(cell) = self.cells.get(&group) else { continue };
                     cell.publish(|published| *published = *status);
                     _ = cell.gate.set(if is_deleted { Rejection::Deleted } else { Rejection::Stopped });
+                    self.shared.placements.hold(cell.clone());
                     self.work_of(group).push(Work::Close { group });
                 }
+                Effect::Placed { group } => self.publish_placement(group),
                 Effect::Ask { request_id, group, question } => {
                     let answer = Box::new(super::admin::answer(&self.shared, group, question));
                     // A change of settings is in the inbox, and must be applied before it is acknowledged.
@@ -613,6 +618,7 @@ impl EventLoop {
             Ok(()) => {
                 // The caller is about to receive a handle and may read the status immediately.
                 self.publish();
+                self.publish_placement(group);
                 answer.complete(self.cells.get(&group).cloned().ok_or(Refused::Closed.into()));
             }
             Err(refusal) => {
@@ -630,8 +636,18 @@ impl EventLoop {
         self.work_of(group).push(Work::Forget { group });
         self.polled_groups -= usize::from(self.cells.get(&group).is_some_and(|cell| cell.is_polled));
         self.cells.remove(&group);
+        self.publish_placement(group);
         self.postponed.retain(|(_, id)| *id != group);
         lock(&self.shared.groups).remove(&group);
+    }
+
+    fn publish_placement(&self, group: GroupId) {
+        // The endpoint may have ended the group already, which it reports in a later effect.
+        let is_ending =
+            !self.endpoint.is_started(group) && self.cells.get(&group).is_some_and(|it| it.gate.get().is_none());
+        if !is_ending {
+            self.shared.placements.publish(group, self.endpoint.placement(group));
+        }
     }
 
     fn publish_certificates(&mut self) {

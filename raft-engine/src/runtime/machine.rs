@@ -448,10 +448,11 @@ impl Machine {
     }
 
     /// Drops the state machine and wakes the threads that are waiting for the group to stop.
-    pub(crate) fn release(self) {
+    pub(crate) fn release(self) -> Arc<GroupCell> {
         let cell = self.outlet.cell.clone();
         let _ = call(|| drop(self));
         cell.note_dropped();
+        cell
     }
 
     /// Returns whether the application expects [`Ready::End`], which applies to poll-mode groups that started

@@ -20,6 +20,7 @@ mod loom_tests;
 pub(crate) mod machine;
 mod overlap;
 pub(crate) mod ownership;
+pub(crate) mod placements;
 pub(crate) mod poll;
 pub(crate) mod pool;
 pub(crate) mod shared;

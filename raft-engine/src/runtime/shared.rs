@@ -11,6 +11,7 @@ use raft_proto::types::GroupId;
 use super::cell::GroupCell;
 use super::input::Input;
 use super::linger::Expected;
+use super::placements::Placements;
 use super::signal::Signal;
 use super::submission::{Gate, Inbox, Rejection, Wake};
 use crate::config::{Config, ConfigError, Dispatch};
@@ -55,6 +56,7 @@ pub(crate) struct Shared {
     pub(crate) dispatch: Dispatch,
     max_entry_bytes: AtomicUsize,
     pub(crate) groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
+    pub(crate) placements: Placements,
     pub(crate) status: Mutex<Arc<ServerStatus>>,
     pub(crate) peers: Mutex<PeerWatch>,
     /// The memory budget for pending reads, queries and operations.
@@ -108,6 +110,7 @@ impl Shared {
             dispatch: config.dispatch,
             max_entry_bytes: config.settings.max_entry_bytes.into(),
             groups: Mutex::default(),
+            placements: Placements::default(),
             status: Mutex::new(Arc::new(status)),
             peers: Mutex::default(),
             open_requests: Budget::new(config.settings.queue_bytes),
@@ -257,6 +260,7 @@ impl Shared {
     /// Marks the server as closed, and closes the descriptors that its handles would otherwise keep open.
     pub(crate) fn end(&self) {
         self.is_closed.store(true, Ordering::Release);
+        self.placements.close();
         self.signal.close();
         self.inbox.waker.close();
     }

@@ -19,7 +19,7 @@ pub(crate) struct Family {
 }
 
 /// The enums that become types in other languages. Field comments refer to them in the form `RAFT_ROLE_...`
-pub(crate) const FAMILIES: [Family; 11] = [
+pub(crate) const FAMILIES: [Family; 12] = [
     Family { prefix: "ERR", name: "status", comment: "The reason a request or call failed." },
     Family { prefix: "OUTCOME", name: "outcome", comment: "Whether a request was applied." },
     Family { prefix: "ROLE", name: "role", comment: "A server's current role in a group." },
@@ -30,6 +30,7 @@ pub(crate) const FAMILIES: [Family; 11] = [
     Family { prefix: "CHECK", name: "check_result", comment: "The result of a consistency check." },
     Family { prefix: "DIGEST", name: "digest_answer", comment: "A replica's response to a consistency check." },
     Family { prefix: "DISK", name: "disk", comment: "How the log is written." },
+    Family { prefix: "PLACEMENT", name: "placement", comment: "The state of a group on one server." },
     Family { prefix: "DIFFERENCE", name: "difference", comment: "The kind of difference between replicas." },
 ];
 

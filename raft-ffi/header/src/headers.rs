@@ -104,6 +104,7 @@ const HEADERS: [Header; 9] = [
                  group_cancel_change_submit group_transfer_leadership group_transfer_leadership_submit \
                  group_cancel_transfer group_cancel_transfer_submit",
             ),
+            ("Many groups", "PLACEMENT server_placements server_next_placement server_discard_group"),
             (
                 "Closing, stopping and deleting",
                 "server_close group_stop group_stop_submit group_delete group_delete_submit group_free",

@@ -4,7 +4,7 @@
 use crate::comment::{lines, paragraphs};
 use crate::description::{Description, FAMILIES, translated};
 
-const ENUMS: [&str; 6] = ["MEMBER", "ROLE", "HEALTH", "CHECK", "DIGEST", "EVENT"];
+const ENUMS: [&str; 7] = ["MEMBER", "ROLE", "HEALTH", "CHECK", "DIGEST", "EVENT", "PLACEMENT"];
 
 /// (Rust struct, Python class, function that builds the dict) for each status.
 const STATUSES: [(&str, &str, &str); 3] = [

@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 
 /// The enum, value and name of each constant.
-pub(crate) const NAMES: [(u32, i32, &CStr); 104] = [
+pub(crate) const NAMES: [(u32, i32, &CStr); 112] = [
     (1, 0, c"RAFT_OK"),
     (1, -1, c"RAFT_ERR_ARGUMENT"),
     (1, -2, c"RAFT_ERR_HANDLE"),
@@ -101,6 +101,14 @@ pub(crate) const NAMES: [(u32, i32, &CStr); 104] = [
     (8, 3, c"missing"),
     (9, 1, c"direct"),
     (9, 2, c"buffered"),
+    (12, 1, c"stored"),
+    (12, 2, c"invited"),
+    (12, 3, c"running"),
+    (12, 4, c"stopped"),
+    (12, 5, c"removed"),
+    (12, 6, c"superseded"),
+    (12, 7, c"discarded"),
+    (12, 8, c"deleted"),
     (10, 0, c"none"),
     (10, 1, c"replicas"),
     (10, 2, c"snapshot"),

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    ClientName, EventReport, GroupId, GroupStatus, GroupSummary, Identity, Index, Lineage, LogLevel, Member,
-    MemberChange, Outcome, Position, Revocation, ServerHealth, ServerId, ServerStatus, cut, nanoseconds, received,
-    to_plain,
+    ClientName, EventReport, FIRST_INDEX, GroupId, GroupStatus, GroupSummary, Identity, Index, Lineage, LogLevel,
+    Member, MemberChange, Outcome, Position, Revocation, ServerHealth, ServerId, ServerStatus, cut, nanoseconds,
+    received, to_plain,
 };
 
 /// The maximum size of the events, metrics or settings in one response, in bytes. The size is limited because they are
@@ -108,6 +108,13 @@ pub enum OperatorRequest {
     Init { is_allowed: bool },
     /// Lists the server's decisions about the client names that follow `after`. Requires protocol version 3.
     Revocations { after: Option<ClientName> },
+    /// Discards this server's copy of the group, even if it may be the last one if `is_accepted` is set. Completes within
+    /// `timeout`. Requires protocol version 3.
+    Discard {
+        is_accepted: bool,
+        #[serde(with = "nanoseconds")]
+        timeout: Duration,
+    },
 }
 
 impl OperatorRequest {
@@ -122,7 +129,10 @@ impl OperatorRequest {
 
     /// Returns the first protocol version that has this request.
     pub fn first_version(&self) -> u16 {
-        if matches!(self, Self::Init { .. } | Self::Revocations { .. }) { 3 } else { super::wire::OLDEST_VERSION }
+        match self {
+            Self::Init { .. } | Self::Revocations { .. } | Self::Discard { .. } => 3,
+            _ => super::wire::OLDEST_VERSION,
+        }
     }
 
     /// Returns whether a backup client may send this request.
@@ -193,7 +203,8 @@ pub struct Inventory {
     pub server: ServerId,
     /// The identity of its data directory.
     pub identity: Identity,
-    pub(crate) is_witness: bool,
+    /// Whether the server is a witness.
+    pub is_witness: bool,
     pub(crate) groups: Vec<(GroupId, Stored)>,
     /// The ID at which the next page starts, if there is one.
     pub next: Option<GroupId>,
@@ -204,6 +215,14 @@ impl Inventory {
     pub fn stopped_groups(&self) -> impl Iterator<Item = GroupId> {
         let is_stopped = |stored: &Stored| matches!(stored, Stored::Log(log) if !log.is_running);
         self.groups.iter().filter(move |(_, stored)| is_stopped(stored)).map(|(group, _)| *group)
+    }
+
+    /// The groups on this page that have more than a bootstrap entry, with the members that each has on this server.
+    pub fn stored_groups(&self) -> impl Iterator<Item = (GroupId, &[Member])> {
+        self.groups.iter().filter_map(|(group, stored)| match stored {
+            Stored::Log(log) if log.last.index > FIRST_INDEX => Some((*group, &log.members[..])),
+            _ => None,
+        })
     }
 
     /// The groups on this page that were omitted from the backup from which the cluster was restored.

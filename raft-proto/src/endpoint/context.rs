@@ -25,11 +25,11 @@ use crate::apply::{Beginning, Work, resynchronizing};
 use crate::raft::Raft;
 use crate::storage::Record;
 use crate::stored::{BootstrapEntry, lineage_of};
-use crate::transport::{Peer, PeerMessage};
+use crate::transport::{ForwardId, Peer, PeerMessage};
 use crate::types::{
-    ClusterId, Entry, FileName, FirstState, Format, GroupId, Identity, Incarnation, Index, LeaderContact, Lineage,
-    LogTime, Member, Origin, Reached, ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, VersionRange, WallTime,
-    first_revision,
+    ClusterId, Entry, FileName, FirstState, Floor, Format, GroupId, Identity, Incarnation, Index, LeaderContact,
+    Lineage, LogTime, Member, Origin, Reached, ReadPoint, Revision, Role, ServerId, SnapshotMeta, Time, VersionRange,
+    WallTime, first_revision,
 };
 
 /// How long a group waits for other servers before it emits a warning. A wait this long suggests that an address is
@@ -90,9 +90,10 @@ impl Bootstrapped {
     pub(super) fn new(
         mut raft: Raft,
         (bootstrap_entry, payload): (Entry, &BootstrapEntry),
-        lineage: Lineage,
+        (lineage, floor): (Lineage, Option<Floor>),
         are_holders_gone: bool,
     ) -> Self {
+        raft.raise_floor(Floor::in_lineage(floor, lineage));
         let origin = payload.origin;
         if origin.is_some() {
             raft.require_first_snapshot();
@@ -181,6 +182,10 @@ pub(super) struct GroupState {
     /// reported.
     pub(super) bootstrapped: Option<Box<Bootstrapped>>,
     pub(super) life: Life,
+    /// Set if this server has left the group before (`lifecycle/discard.rs`).
+    pub(super) floor: Option<Floor>,
+    /// The membership changes that this leader handles for other members (`group/forwarded_changes.rs`).
+    pub(super) changes_of_peers: Vec<(RequestId, ServerId, ForwardId)>,
     pub(super) deletion_reports: DeletionReports,
     /// Pending requests to delete the group. They all succeed, regardless of which request caused the deletion.
     pub(super) deletions: Vec<RequestId>,
@@ -209,6 +214,8 @@ impl GroupState {
             id,
             bootstrapped: bootstrapped.map(Box::new),
             life: Life::default(),
+            floor: None,
+            changes_of_peers: Vec::new(),
             deletion_reports: DeletionReports::default(),
             deletions: Vec::new(),
             commit_queries: Vec::new(),
@@ -471,6 +478,12 @@ impl Context<'_> {
     pub(super) fn end(&mut self, mut request_ids: Vec<RequestId>, outcome: Outcome) {
         request_ids.retain(|request_id| !request_id.has_no_caller());
         self.common.commit_queries.retain(|id| !request_ids.contains(id));
+        for (id, to, request) in
+            Vec::from_iter(self.common.changes_of_peers.extract_if(.., |it| request_ids.contains(&it.0)))
+        {
+            request_ids.retain(|other| *other != id);
+            self.send(to, &PeerMessage::ForwardChangeReply { request, outcome: outcome.clone() });
+        }
         let deletions: Vec<_> = self.common.deletions.extract_if(.., |id| request_ids.contains(id)).collect();
         if self.common.life.is_deleted() && !deletions.is_empty() {
             request_ids.retain(|request_id| !deletions.contains(request_id));

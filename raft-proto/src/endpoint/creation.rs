@@ -62,16 +62,17 @@ impl Creation {
     }
 
     /// Explains why this server must not create the bootstrap entry of a group whose members have these addresses.
+    /// `is_exempt` means that the group starts from existing data, or that another of its members belongs to a cluster.
     pub(crate) fn obstacle<'a>(
         &self,
         now: Time,
         mut addresses: impl Iterator<Item = &'a str>,
-        has_data: bool,
+        is_exempt: bool,
     ) -> Option<&'static str> {
         match self.relation {
             _ if now < self.allowed_until => None,
             Relation::Member => None,
-            Relation::Empty if has_data || addresses.all(is_loopback) => None,
+            Relation::Empty if is_exempt || addresses.all(is_loopback) => None,
             Relation::Empty => Some(EMPTY),
             Relation::Outsider => Some(OUTSIDER),
         }

@@ -30,13 +30,14 @@ pub enum StartMode {
     /// Bootstraps a new group with the given members and settings. All members are voters. If the data directory
     /// already contains the group and the arguments are unchanged, this acts as a restart.
     Bootstrap {
-        /// All initial members. Empty on a named server, which reads the initial members from its settings.
+        /// All initial members. On a named server, these are [names](MemberSpec::named) from its `initial_members`
+        /// setting, and an empty list stands for all of them.
         members: Vec<MemberSpec>,
         /// The settings shared by all replicas of the group.
         settings: GroupSettings,
     },
     /// Resumes a group that is stored in the data directory. A named server that does not have the group requests it
-    /// from its initial members, or bootstraps it together with them.
+    /// from its initial members, or bootstraps it together with them. A server that has been invited joins the group.
     Restart,
     /// Waits to be added to a group that is running elsewhere. If the data directory already contains the group, this
     /// acts as a restart.
@@ -50,7 +51,7 @@ pub enum StartMode {
     ///
     /// Exactly one initial member adopts. The others use `Bootstrap` with the same arguments, and must be empty.
     Adopt {
-        /// All initial members. Empty on a named server.
+        /// All initial members, as for `Bootstrap`.
         members: Vec<MemberSpec>,
         /// The settings shared by all replicas of the group.
         settings: GroupSettings,
@@ -61,7 +62,7 @@ pub enum StartMode {
     /// Exactly one initial member restores. The others use `Bootstrap` with the same arguments. All state machines must
     /// be empty.
     Restore {
-        /// All initial members. Empty on a named server.
+        /// All initial members, as for `Bootstrap`.
         members: Vec<MemberSpec>,
         /// The settings shared by all replicas of the group.
         settings: GroupSettings,
@@ -119,6 +120,9 @@ pub enum Request {
     /// Like [`Request::Stop`], but also discards the bootstrap entry, provided that the group has never had a leader on
     /// this server.
     Abandon,
+    /// Discards this server's copy of the group, which need not be started. `is_accepted` allows that even if the copy
+    /// may be the last one. Completes like [`Request::Stop`].
+    Discard { is_accepted: bool },
     /// Deletes the group on all members. Retried like a proposal. Each member later emits its own [`Effect::Ended`].
     Delete,
     /// Upgrades to the newest format that all members support, skipping the usual delay.
@@ -229,6 +233,9 @@ pub enum Effect {
     /// The group has shut down, and `status` is its final status. Close its executor after the queued work. The group
     /// may be started again once the executor's last report has arrived.
     Ended { group: GroupId, status: Box<GroupStatus>, is_deleted: bool },
+    /// The group's [placement](super::Endpoint::placement) may have changed. [`Effect::Started`] and [`Effect::Ended`]
+    /// imply this.
+    Placed { group: GroupId },
     /// An operator sent a query about the server and a group. Respond with [`Event::Answered`] exactly once.
     Ask { request_id: RequestId, group: GroupId, question: AdminQuery },
     /// The response to [`Event::Operate`].
@@ -250,8 +257,7 @@ pub enum HostEvent {
     /// involves further steps, which are not reported.
     Configuration { group: GroupId, configuration: Arc<Configuration> },
     /// The entry at `index` removed this server from the group. The server keeps following for as long as a leader
-    /// replicates to it, and its role is no longer reported as campaigning. Its data may be deleted once no other
-    /// server needs it.
+    /// replicates to it, and its role is no longer reported as campaigning. It can now discard its copy.
     Removed { group: GroupId, index: Index },
     /// A consistency check result in the log shows that the group's replicas have diverged. The group is about to stop
     /// on each replica that differs from the majority.

@@ -12,6 +12,8 @@ use crate::types::{GroupId, RequestId};
 pub(super) enum StopCause {
     /// The application or an operator asked for it.
     Requested { group: GroupId, is_by_operator: bool, abandons_bootstrap: bool },
+    /// This server is discarding its copy.
+    Discarded(GroupId),
     /// The group has been deleted.
     Deleted(GroupId),
     /// The group has been recovered or restored without this server. The text says where it runs now.
@@ -36,6 +38,7 @@ impl fmt::Display for StopCause {
                 let action = if *abandons_bootstrap { "abandoned the bootstrap of" } else { "stopped" };
                 write!(f, "{by} has {action} group {group} on this server")
             }
+            Self::Discarded(group) => write!(f, "this server has left group {group} and discarded its copy"),
             Self::Deleted(group) => write!(f, "group {group} has been deleted"),
             Self::Superseded(text) | Self::ServerStopped(text) | Self::StateMachine(text) => f.write_str(text),
             Self::ExistsWithoutData => f.write_str(
@@ -88,7 +91,7 @@ impl Life {
             StopCause::Deleted(_) => self.is_announced = true,
             StopCause::Superseded(_) => assert!(!self.is_unloading(), "only a group that stays loaded is superseded"),
             _ if self.is_stopped() => return,
-            StopCause::Requested { .. } => self.is_announced = true,
+            StopCause::Requested { .. } | StopCause::Discarded(_) => self.is_announced = true,
             StopCause::ServerStopped(_)
             | StopCause::ExistsWithoutData
             | StopCause::StateMachine(_)

@@ -16,8 +16,8 @@ use crate::raft::WriteId;
 use crate::storage::{ReadToken, Record, RecordNumber, Storage};
 use crate::stored::{BootstrapEntry, Omissions};
 use crate::types::{
-    DiskDone, DiskError, DiskWorkId, Entry, GroupId, GroupMap, Index, Lineage, RequestId, ServerId, SnapshotMeta, Time,
-    Trim,
+    DiskDone, DiskError, DiskWorkId, Entry, Floor, GroupId, GroupMap, Index, Lineage, RequestId, ServerId,
+    SnapshotMeta, Time, Trim,
 };
 
 /// An idle server records its synced position after this time.
@@ -83,6 +83,8 @@ pub(super) struct Log {
     write_ids: VecDeque<(RecordNumber, GroupId, WriteId)>,
     bootstrapping: Vec<(RecordNumber, GroupId)>,
     snapshots: Vec<(RecordNumber, GroupId)>,
+    /// The latest floor of any group.
+    last_floor: RecordNumber,
     /// Stopped groups, each with the record that must be durable before it is unloaded.
     ending: BTreeSet<(RecordNumber, GroupId)>,
     /// All records up to and including this one are durable.
@@ -122,6 +124,7 @@ impl Log {
             write_ids: VecDeque::new(),
             bootstrapping: Vec::new(),
             snapshots: Vec::new(),
+            last_floor: RecordNumber(0),
             ending: BTreeSet::new(),
             durable: RecordNumber(0),
             commits: GroupMap::default(),
@@ -168,6 +171,11 @@ impl Log {
         self.storage.append(Record::Lineage { group, lineage });
         let number = self.storage.append(Record::Entries { group, entries: vec![bootstrap_entry] });
         self.bootstrapping.push((number, group));
+    }
+
+    /// Appends a group's floor. It is durable before any entry that the server acknowledges afterward.
+    pub(super) fn record_floor(&mut self, group: GroupId, floor: Floor) {
+        self.last_floor = self.storage.append(Record::Floor { group, floor });
     }
 
     /// Appends the record of a completed local snapshot.
@@ -335,9 +343,9 @@ impl Log {
     pub(super) fn stop(&mut self, group: GroupId) {
         let raft_records = self.write_ids.iter().map(|&(record, group, _)| (record, group));
         let records = raft_records.chain(self.bootstrapping.iter().chain(&self.snapshots).copied());
-        let last = records.filter(|(_, of)| *of == group).max();
+        let last = records.filter(|(_, of)| *of == group).fold((self.last_floor, group), Ord::max);
         if self.storage.tombstone(group).is_none() {
-            self.ending.insert(last.unwrap_or((RecordNumber(0), group)));
+            self.ending.insert(last);
         }
     }
 
@@ -350,6 +358,17 @@ impl Log {
     /// Discards a stopped group's bootstrap entry. The group is unloaded once that is durable.
     pub(super) fn abandon(&mut self, group: GroupId) {
         self.discard(group, Record::Abandon { group });
+    }
+
+    /// Replaces a group's data with a floor. If the group is loaded, it is unloaded once that is durable.
+    pub(super) fn leave(&mut self, group: GroupId, floor: Floor, is_loaded: bool) {
+        self.storage.set_divergence(group, None);
+        if is_loaded {
+            self.discard(group, Record::Discard { group, floor });
+        } else {
+            self.commits.remove(&group);
+            self.storage.append(Record::Discard { group, floor });
+        }
     }
 
     fn discard(&mut self, group: GroupId, record: Record) {

@@ -94,7 +94,7 @@ use self::creation::Creation;
 use self::disk_events::Slowness;
 use self::group::Group;
 use self::life::StopCause;
-use self::lifecycle::StoredGroups;
+use self::lifecycle::{Discards, Placements, StoredGroups};
 use self::log::Log;
 use self::multi::balance::Balance;
 use self::multi::campaigns::Campaigns;
@@ -143,6 +143,8 @@ pub struct Endpoint {
     shared: Shared,
     groups: Groups,
     stored: StoredGroups,
+    placements: Placements,
+    discards: Discards,
     /// Groups that are waiting for a response from their leader, and are therefore affected by a lost connection.
     forwarding: BTreeSet<GroupId>,
     memory: Memory,
@@ -236,7 +238,7 @@ impl Endpoint {
             is_closed: false,
             stopped: None,
         };
-        let shared = Shared {
+        let mut shared = Shared {
             now: Time::default(),
             wall_clock: Default::default(),
             peers: Peers::new(server.me.id, identities, &settings),
@@ -250,11 +252,19 @@ impl Endpoint {
             effects: Vec::new(),
             counts,
         };
+        // A server that has lost its directory must contact the members itself, because they dial only its predecessor.
+        if shared.settings.is_witness || !shared.log.storage.has_groups() {
+            for address in shared.settings.other_initial_addresses() {
+                shared.peers.know_contact(address, shared.random.u64(..));
+            }
+        }
 
         Ok(Self {
             shared,
             groups: Groups::default(),
             stored,
+            placements: Placements::default(),
+            discards: Discards::default(),
             forwarding: BTreeSet::new(),
             memory: Memory::default(),
             backlog: Backlog::default(),
@@ -406,6 +416,7 @@ impl Endpoint {
             self.shared.log.storage.expire_history(self.shared.wall_clock.1);
         }
         self.begin_client_calls(now);
+        self.advance_discards(now);
         if self.shared.server.takes_part() {
             self.flush_groups(now);
         } else if self.shared.server.is_running() && self.groups.deadline_of_requests() <= now {
@@ -417,6 +428,7 @@ impl Endpoint {
             self.shared.log.close();
         }
         self.end_groups(now);
+        self.finish_discards();
         self.serve_clients(now);
         self.shared.effects.append(&mut self.clients.local_answers);
 
@@ -471,7 +483,7 @@ impl Endpoint {
         self.for_each(now, ids, Group::flush);
         for &id in ids {
             let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { continue };
-            if group.forwarding.is_idle() && !cx.common.requests.are_refused() {
+            if !group.waits_for_leader() && !cx.common.requests.are_refused() {
                 self.forwarding.remove(&id);
             } else {
                 self.forwarding.insert(id);
@@ -543,6 +555,7 @@ impl Endpoint {
             .min(log.deadline())
             .min(self.scrub.deadline())
             .min(self.sweep.deadline())
+            .min(self.discards.deadline())
             .min(self.clients.deadline())
     }
 
@@ -579,6 +592,9 @@ impl Endpoint {
     }
 
     fn request(&mut self, now: Time, id: GroupId, request_id: RequestId, request: Request, deadline: Option<Time>) {
+        if let Request::Discard { is_accepted } = request {
+            return self.discard(now, id, request_id, is_accepted, deadline.unwrap_or(Time::NEVER));
+        }
         match self.enter(now, id) {
             Some((group, mut cx)) => group.request(&mut cx, request_id, request, deadline),
             None => match request {

@@ -60,8 +60,10 @@ impl Endpoint {
     /// disappeared.
     pub(super) fn tick_peers(&mut self, now: Time) {
         if self.shared.peers.take_outdated() {
-            let (wanted, is_joining) = self.groups.wanted_peers();
-            let is_joining = is_joining || self.shared.settings.is_witness && wanted.is_empty();
+            let (mut wanted, is_joining) = self.groups.wanted_peers();
+            let awaits_invitation = self.shared.settings.is_witness || self.shared.settings.name.is_some();
+            let is_joining = is_joining || awaits_invitation && wanted.is_empty();
+            wanted.extend(self.discards.wanted_peers());
             let address = self.own_address();
             self.shared.peers.choose(wanted, is_joining, address.as_deref(), &mut self.shared.effects);
         }
@@ -366,6 +368,12 @@ impl Endpoint {
             PeerMessage::NotStored => self.on_not_stored(now, connection, id),
             _ if own.is_none() && id != ALL_GROUPS && self.answer_if_deleted(connection, id) => {}
             PeerMessage::DeletionQuery => {}
+            PeerMessage::Invitation(invitation) => self.on_invitation(now, (peer, connection), id, invitation),
+            PeerMessage::PresenceQuery { number } => self.on_presence_query((peer, connection), id, number),
+            // A bootstrap asks with the number 0.
+            PeerMessage::Presence { number: number @ 1.., presence } => {
+                self.on_discard_answer(now, id, number, &presence);
+            }
             PeerMessage::LineageQuery(deleted) => self.on_lineage_query(connection, id, deleted),
             PeerMessage::Heartbeats(rows) => {
                 return self.on_frequent(now, connection, peer, rows.into_iter().map(|row| row.message()));
@@ -410,6 +418,8 @@ impl Endpoint {
             | PeerMessage::NamedBootstrap { .. }
             | PeerMessage::PlaceRequest { .. }
             | PeerMessage::NotMember { .. }
+            | PeerMessage::InvitationReply(_)
+            | PeerMessage::Presence { .. }
             | PeerMessage::BootstrapRefused { .. } => {
                 self.with_group(now, id, |group, cx| group.bootstrap_message(cx, connection, message));
             }
@@ -564,16 +574,15 @@ impl Endpoint {
         let reason = if original == Some(theirs) {
             format!(
                 "server {from} still has the history of group {id} (lineage {theirs}) from before the group was \
-                 recovered (lineage {own}), so the two servers cannot communicate. That server can only rejoin as a \
-                 new server: stop it, and give it an empty data directory and, unless it is a named server, a new ID"
+                 recovered (lineage {own}), so the two servers cannot communicate. That server can rejoin after \
+                 `raftctl discard-group {id}`"
             )
         } else {
             format!(
                 "group {id} has lineage {theirs} on server {from} but lineage {own} on this server, so the two \
-                 servers cannot communicate. If the group was recovered without this server, this server can only \
-                 rejoin as a new server: stop it, and give it an empty data directory and, unless it is a named \
-                 server, a new ID. If these are different groups with the same ID, start one of them under another \
-                 group ID or in another cluster"
+                 servers cannot communicate. If the group was recovered without this server, this server can rejoin \
+                 after `raftctl discard-group {id}`. If these are different groups with the same ID, start one of \
+                 them under another group ID or in another cluster"
             )
         };
 

@@ -23,6 +23,8 @@ pub struct MemberSpec {
     pub address: String,
     /// Application-defined bytes, which the engine does not interpret.
     pub metadata: Vec<u8>,
+    /// Set for a named server, in which case the other fields are ignored.
+    pub name: Option<ServerName>,
 }
 
 impl MemberSpec {
@@ -33,7 +35,12 @@ impl MemberSpec {
 
     /// Creates a member with the default priority and no metadata.
     pub fn new(id: ServerId, address: impl Into<String>) -> Self {
-        Self { id, priority: Priority::DEFAULT, address: address.into(), metadata: Vec::new() }
+        Self { id, priority: Priority::DEFAULT, address: address.into(), metadata: Vec::new(), name: None }
+    }
+
+    /// Refers to the server with this name in the `initial_members` setting.
+    pub fn named(name: ServerName) -> Self {
+        Self { name: Some(name), ..Self::new(ServerId(0), "") }
     }
 
     /// Checks that `address` has the form `host:port` and is within the length limit. Does not check that the host

@@ -29,7 +29,7 @@ pub enum StartRefusal {
     /// See [`Standing::Superseded`](crate::stored::Standing::Superseded).
     #[error(
         "group {0} has been recovered or restored without this server, which must not continue as a second group. Its \
-         data is unchanged. To rejoin, replace this server with one that has an empty data directory. If the recovery \
+         data is unchanged. To rejoin, run `raftctl discard-group {0}` on this server. If the recovery \
          was a mistake, see \"If old servers return\" in docs/operating/disaster-recovery.md"
     )]
     Superseded(GroupId),

@@ -73,6 +73,7 @@ impl Raft {
     /// Whether this server may campaign. All of the following must hold:
     ///
     /// - It is a voter, its log is not corrupted, and it is not waiting for the first snapshot.
+    /// - Its log has reached its floor, so that it may vote for itself (`rejoining.rs`).
     /// - The term numbers are not exhausted, and no upgrade blocks the server (`upgrade.rs`).
     /// - The voters that have not reported its removal form a quorum, because it could not win otherwise. A single
     ///   incorrect report therefore does not prevent it from campaigning.
@@ -85,6 +86,9 @@ impl Raft {
             return false;
         }
         if self.awaits_first_snapshot() {
+            return false;
+        }
+        if self.is_below_floor() {
             return false;
         }
 
@@ -304,7 +308,7 @@ impl Raft {
     /// Whether a candidate's log is at least as up to date as this server's: its last entry has a later term, or the
     /// same term and at least the same index (§5.4.1). [`Position`] implements this ordering.
     fn is_up_to_date(&self, last: Position) -> bool {
-        last >= self.replica.log.last()
+        last >= self.replica.log.last() && last >= self.replica.floor
     }
 
     pub(super) fn on_vote_reply(&mut self, now: Time, from: ServerId, term: Term, granted: bool, clock: WallTime) {

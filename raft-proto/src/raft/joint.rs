@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 
 use crate::types::{
-    Change, Configuration, GroupSettings, Identity, LogTime, Member, MemberChange, MemberRole, ServerId, ServerName,
+    Change, Configuration, Format, GroupSettings, Identity, LogTime, Member, MemberChange, MemberRole, ServerId,
+    ServerName,
 };
 
 /// A server's data directory, as described in its handshake. See [`Member`] for the meaning of the fields.
@@ -28,6 +29,14 @@ impl Directory {
 
 /// Data directories by server ID.
 pub type Directories = BTreeMap<ServerId, Directory>;
+
+/// Explains why a data directory cannot be added under the ID of a removed server.
+pub fn id_in_use(id: ServerId) -> String {
+    format!(
+        "ID {id} has belonged to another data directory in this group, and IDs cannot be reused: give the server a new \
+         ID and an empty directory"
+    )
+}
 
 /// Returns the members, sorted by ID, and the settings that result from applying `changes`. `directories` describes the
 /// servers being added.
@@ -49,10 +58,14 @@ pub(super) fn target_of(
                 if members.contains_key(id) {
                     return Err(format!("server {id} is already a member"));
                 }
-                if configuration.member(*id).is_some() || configuration.removed.contains(id) {
+                if configuration.member(*id).is_some() {
+                    return Err(format!("server {id} cannot be removed and added in the same change"));
+                }
+                if configuration.removed.contains(id) && configuration.versions.format < Format::THIRD {
                     return Err(format!(
-                        "server {id} was previously a member of the group, and IDs cannot be reused: add a server \
-                         with a new ID and an empty directory"
+                        "server {id} was previously a member, and cannot return while the group has format {}: upgrade \
+                         all members, and run `raftctl upgrade`",
+                        configuration.versions.format
                     ));
                 }
 
@@ -138,7 +151,7 @@ impl Configuration {
         Self {
             members: members.into_values().collect(),
             outgoing_voters: Vec::new(),
-            removed: self.removed.clone(),
+            removed: self.removed_except(&target),
             vacancies: self.vacancies.clone(),
             change: Some(Change { target, added, deadline }),
             settings,
@@ -209,15 +222,20 @@ mod tests {
     }
 
     #[test]
-    fn any_id_can_be_added_except_a_removed_one() {
+    fn a_removed_server_can_return_from_format_3_on() {
         let (learning, target) = replace_1_by_10();
-        let replaced = learning.reached(target, learning.settings.clone());
-        let add = |id| {
+        let mut replaced = learning.reached(target, learning.settings.clone());
+        let add = |to: &Configuration, id| {
             let directories = BTreeMap::from([(ServerId(id), Directory::plain(Identity([10; 16])))]);
-            target_of(&replaced, &[add(id, MemberRole::Voter)], &directories)
+            target_of(to, &[add(id, MemberRole::Voter)], &directories)
         };
-        assert!(add(4).is_ok() && add(u64::MAX).is_ok());
-        assert!(add(1).expect_err("the ID is rejected").contains("cannot be reused"));
+        assert!(add(&replaced, 4).is_ok() && add(&replaced, u64::MAX).is_ok());
+        assert!(add(&replaced, 1).expect_err("the ID is rejected").contains("raftctl upgrade"));
+
+        replaced.versions.format = Format::THIRD;
+        let (target, settings) = add(&replaced, 1).expect("the server can return");
+        assert_eq!(replaced.learning(target.clone(), LogTime(9), settings.clone()).removed, []);
+        assert_eq!(replaced.reached(target, settings).removed, []);
     }
 
     #[test]
@@ -252,6 +270,6 @@ mod tests {
         let (learning, _) = replace_1_by_10();
         let aborted = learning.aborted(learning.change.as_ref().expect("a change in progress"));
         assert_eq!(aborted.members, configuration(1..=3).members);
-        assert_eq!(aborted.removed, [ServerId(10)], "the ID has been used and cannot be reused");
+        assert_eq!(aborted.removed, [ServerId(10)], "the ID belongs to that directory");
     }
 }

@@ -314,7 +314,8 @@ impl Leader {
         self.append(replica, entry);
 
         for member in configuration.members.iter().filter(|member| member.id != replica.id) {
-            self.peers.entry(member.id).or_insert_with(|| Progress::new(now, index, member.is_witness));
+            let added = || Progress::new(now, index, member.is_witness).after(self.last_request);
+            self.peers.entry(member.id).or_insert_with(added);
         }
 
         // Earlier entries may already have a quorum under the new configuration.
@@ -326,12 +327,15 @@ impl Leader {
 // ---- membership queries ----
 
 impl Raft {
-    /// Whether this server, as far as it knows, has been neither added to the group nor removed from it.
+    /// Whether this server, as far as it knows, has been neither added to the group nor removed from it since it last
+    /// began to join.
     pub fn waits_to_be_added(&self) -> bool {
-        let id = self.replica.id;
-        let is_stranger =
-            |committed: &Configuration| committed.member(id).is_none() && !committed.removed.contains(&id);
-        self.configuration().member(id).is_none() && is_stranger(self.replica.configuration_at(self.replica.commit).1)
+        let (id, (at, committed)) = (self.replica.id, self.replica.configuration_at(self.replica.commit));
+        if self.is_below_floor() {
+            return self.removed().is_none();
+        }
+        let is_stranger = at <= self.replica.floor.index || committed.member(id).is_none();
+        self.configuration().member(id).is_none() && is_stranger && self.replica.own_removal().is_none()
     }
 
     /// Whether a server is [placed](Configuration::is_placed) in the committed configuration.

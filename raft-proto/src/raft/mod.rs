@@ -42,6 +42,7 @@
 //! | Membership changes (§6; dissertation chapter 4) | `membership.rs`, `joint.rs` |
 //! | Replacing a member with an empty server of the same name (extension) | `replacement.rs` |
 //! | How a server learns of its own removal | `removal.rs` |
+//! | Discarding the log and joining again (extension) | `rejoining.rs` |
 //! | Leadership transfer (dissertation §3.10) | `transfer.rs` |
 //! | Keeping leadership away from slow members (extension) | `fitness.rs` |
 //! | Snapshots and compaction (§7) | `snapshot.rs` |
@@ -79,6 +80,7 @@ mod progress;
 mod quiescence;
 mod quorum;
 mod read;
+mod rejoining;
 mod removal;
 mod repair;
 mod replacement;
@@ -100,11 +102,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use durability::WriteId;
 pub use effect::{ChangeEnd, Effect, Persist, TransferEnd};
 pub use evaluation::Reservation;
-pub use joint::{Directories, Directory};
+pub use joint::{Directories, Directory, id_in_use};
 pub use log_time::MAX_PAUSE;
 pub use membership::ChangeRefusal;
 pub use options::{Options, Restored};
 pub use progress::Capacity;
+pub use rejoining::ConfirmedRemoval;
 pub use replica::configuration_in;
 pub use snapshot::{FOR_REPAIR, Offer, SNAPSHOT_STALL_TIMEOUTS};
 pub use transfer::TransferRefusal;
@@ -120,7 +123,9 @@ use self::replica::Replica;
 use self::suspicion::Suspicion;
 use self::transfer::Transfer;
 use self::witness::Witnesses;
-use crate::types::{Fitness, HealthReport, Index, LogTime, Message, NewEntry, Reading, ServerId, Term, Time, WallTime};
+use crate::types::{
+    Fitness, HealthReport, Index, LogTime, Message, NewEntry, Position, Reading, ServerId, Term, Time, WallTime,
+};
 
 /// The Raft state of one server in one group.
 #[derive(Clone, Debug)]
@@ -246,6 +251,7 @@ impl Raft {
             id,
             options,
             hard_state: restored.hard_state,
+            floor: Position::default(),
             durability: Durability::new(log.last().index),
             commit: restored.commit.max(log.base().index),
             delivered: 0,
@@ -309,7 +315,9 @@ impl Raft {
             }
         }
 
-        if let (Message::PreVote { .. } | Message::Vote { .. }, Some(index)) = (&message, self.replica.removed_by(from))
+        // A candidate with a later log may have been added again.
+        if let Message::PreVote { last, .. } | Message::Vote { last, .. } = message
+            && let Some(index) = self.replica.removed_by(from).filter(|_| last <= self.replica.log.last())
         {
             return self.replica.send(from, Message::Removed { index });
         }

@@ -118,6 +118,9 @@ pub(super) struct Progress {
     pub(super) matched: Index,
     /// The next index to send (`nextIndex`). Always greater than `matched`.
     pub(super) next: Index,
+    /// The last request sent before the peer became a member. Replies up to there belong to an earlier membership, whose
+    /// log the peer may have discarded.
+    pub(super) added_at_request: u64,
     /// The last request sent before `matched` last advanced. All later requests were sent with knowledge of `matched`.
     pub(super) matched_at_request: u64,
     /// The last request sent before the leader last started a probe or a snapshot. Replies to this and earlier requests
@@ -161,6 +164,7 @@ impl Progress {
             state: ProgressState::Probe { outstanding: None, retry_at: now },
             matched: 0,
             next,
+            added_at_request: 0,
             matched_at_request: 0,
             reset_at_request: 0,
             heard_at: now,
@@ -178,6 +182,11 @@ impl Progress {
             steady_since: None,
             health: None,
         }
+    }
+
+    /// Makes this the progress of a member that was added after `last_request`.
+    pub(super) fn after(self, last_request: u64) -> Self {
+        Self { added_at_request: last_request, ..self }
     }
 
     // ---- transitions: `last_request` is the number of the last request that the leader sent to any peer ----

@@ -10,6 +10,8 @@
 //! - The server does not hear from a leader for ten election timeouts, and some voter reports the removal every time it
 //!   campaigns. This covers the case where the other voters that it knows were also removed without noticing. A
 //!   non-voter does not campaign, so it waits for only one election timeout.
+//!
+//! A server that rejoins the group disregards the removals up to its floor (`rejoining.rs`).
 
 use std::collections::BTreeSet;
 
@@ -41,11 +43,15 @@ impl Reports {
 }
 
 impl Replica {
-    /// The index of the committed configuration that records the removal of `id`. Removal is permanent, because IDs are
-    /// not reused.
+    /// The index of the committed configuration that records the removal of `id`, unless a later one adds it again.
     pub(super) fn removed_by(&self, id: ServerId) -> Option<Index> {
         let (at, configuration) = self.configuration_at(self.commit);
-        (configuration.member(id).is_none() && configuration.removed.contains(&id)).then_some(at)
+        (configuration.removed.contains(&id) && self.configuration().member(id).is_none()).then_some(at)
+    }
+
+    /// The index of the committed configuration that ended this server's latest membership.
+    pub(super) fn own_removal(&self) -> Option<Index> {
+        self.removed_by(self.id).filter(|&at| at > self.floor.index)
     }
 }
 
@@ -56,7 +62,8 @@ impl Raft {
     /// It takes no other action, because contact from a leader may still prove the reports wrong.
     pub(super) fn on_removed(&mut self, from: ServerId, index: Index) {
         let (at, configuration) = self.replica.configuration_at(self.replica.commit);
-        let knows_better = at >= index && configuration.member(self.replica.id).is_some();
+        let is_history = index <= self.replica.floor.index;
+        let knows_better = is_history || at >= index && configuration.member(self.replica.id).is_some();
         // A legitimate report is either a voter's reply to a campaign or a notification from the leader.
         let may_know = self.configuration().is_voter(from) || self.leader() == Some(from);
         if self.is_leader() || knows_better || !may_know {
@@ -94,7 +101,7 @@ impl Raft {
     pub(super) fn ask_if_removed(&mut self) {
         let (id, configuration) = (self.replica.id, self.configuration());
         let is_learner = configuration.member(id).is_some() && !configuration.is_voter(id);
-        let must_ask = is_learner || self.awaits_first_snapshot();
+        let must_ask = is_learner || self.awaits_first_snapshot() || self.is_below_floor();
         // A server with corrupted entries gets the same answer to its repair requests.
         if self.replica.damaged.is_empty() && must_ask && self.removed().is_none() {
             let campaign_term = self.replica.hard_state.term.max(1);
@@ -115,7 +122,7 @@ impl Raft {
     /// The entry that removed this server from the group, if that is certain.
     pub fn removed(&self) -> Option<Index> {
         let reported = self.removal.index.filter(|_| self.removal.is_certain);
-        reported.or_else(|| self.replica.removed_by(self.replica.id))
+        reported.or_else(|| self.replica.own_removal())
     }
 
     /// Whether a committed configuration removed a server from the group.

@@ -26,6 +26,8 @@ pub(super) struct Replica {
     pub(super) options: Options,
     /// The current term and vote, which may not be durable yet.
     pub(super) hard_state: HardState,
+    /// This server votes as if its log reached at least this position (`rejoining.rs`).
+    pub(super) floor: Position,
     pub(super) log: Log,
     pub(super) durability: Durability,
     /// The highest index known to be committed. Never decreases.

@@ -127,6 +127,9 @@ impl Leader {
 
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(()) };
         assert!(number <= self.last_request, "{from} answered a request that was never sent");
+        if number <= peer.added_at_request {
+            return Ok(());
+        }
         (peer.heard_at, peer.parts) = (now, 0);
 
         match outcome {

@@ -182,7 +182,16 @@ fn convert_group_state(body: &[u8]) -> Result<Vec<u8>, CodecError> {
     }
 
     let snapshot = snapshot.map(convert_meta);
-    let state =
-        GroupState { hard_state, bootstrap_entry, lineage, snapshot, outline, commit, configurations, max_lease };
+    let state = GroupState {
+        hard_state,
+        bootstrap_entry,
+        lineage,
+        snapshot,
+        outline,
+        commit,
+        configurations,
+        max_lease,
+        floor: None,
+    };
     Ok(codec::encode(&(group, state)))
 }

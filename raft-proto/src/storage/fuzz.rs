@@ -325,6 +325,7 @@ pub(crate) mod tests {
             accepted: 0,
             recovered: Vec::new(),
             promised: None,
+            other_promises: Default::default(),
             segments: vec![segment(1, Some(8192)), segment(2, None)],
         };
         let refused = Some(Refused { reason: "a copy".to_owned(), incarnation: 4 });

@@ -91,7 +91,8 @@ use self::write::closing::Closing;
 use self::write::retries::Retries;
 use self::write::rotation::{ActiveSegment, Rotation};
 use crate::types::{
-    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Format, GroupId, GroupMap, HardState, Index, Lineage, Reached,
+    DiskDone, DiskError, DiskWork, DiskWorkId, FileName, Floor, Format, GroupId, GroupMap, HardState, Index, Lineage,
+    Reached,
 };
 
 /// The log and the snapshots of one server.
@@ -308,6 +309,11 @@ impl Storage {
     /// The group's term and vote, as of the records that have been included in a write.
     pub fn hard_state(&self, group: GroupId) -> HardState {
         self.state.groups.get(&group).map(|state| state.hard_state).unwrap_or_default()
+    }
+
+    /// The group's floor, as of the records that have been included in a write.
+    pub fn floor(&self, group: GroupId) -> Option<Floor> {
+        self.state.groups.get(&group)?.floor
     }
 
     /// The groups from `from` on that have a tombstone. The first `count` of them are among the results.

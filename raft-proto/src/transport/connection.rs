@@ -241,7 +241,7 @@ impl Connection {
     pub fn send(&mut self, group: GroupId, lineage: Option<Lineage>, message: &PeerMessage) -> bool {
         let (State::Open, Some(peer)) = (&self.state, &self.peer) else { return false };
         let kind = message.kind();
-        assert!(self.is_dialed || kind.disowns_group(), "servers send only on outgoing connections");
+        assert!(self.is_dialed || kind.may_come_from_acceptor(), "servers send only on outgoing connections");
         assert!(is_allowed(kind, peer.purpose), "{kind:?} message sent on a {:?} connection", peer.purpose);
         debug_assert!(
             message.first_format() <= peer.format,
@@ -397,8 +397,7 @@ impl Connection {
                 events.extend(step.event);
                 Ok(())
             }
-            // After the handshake, an acceptor sends only its reason for closing the connection and notices of groups
-            // that it does not have.
+            // After the handshake, an acceptor sends only its reason for closing the connection and a few responses.
             State::Open if self.is_dialed && kind == FrameKind::Refused => {
                 let peer = self.peer.as_ref().map(|peer| (peer.id, peer.identity));
                 let refusal = read_refusal(&frame.metadata)?;
@@ -406,7 +405,7 @@ impl Connection {
                 events.push(ConnectionEvent::Refused { by: RefusedBy::Peer, peer, refusal });
                 Ok(())
             }
-            State::Open if self.is_dialed && !kind.disowns_group() => Err(Violation::NotAllowed { kind }),
+            State::Open if self.is_dialed && !kind.may_come_from_acceptor() => Err(Violation::NotAllowed { kind }),
             State::Open if kind == FrameKind::Fragment => match self.reassembly.receive(frame)? {
                 Some(whole) => self.deliver(whole, events),
                 None => Ok(()),

@@ -58,12 +58,18 @@ pub enum FrameKind {
     RepairRequest = 0x68,
     RepairReply = 0x69,
     Revocations = 0x70,
+    Invitation = 0x71,
+    InvitationReply = 0x72,
+    PresenceQuery = 0x73,
+    Presence = 0x74,
+    ForwardChange = 0x75,
+    ForwardChangeReply = 0x76,
     Trial = 0x7f,
 }
 
 impl FrameKind {
     /// All kinds, in numeric order.
-    pub const ALL: [Self; 52] = [
+    pub const ALL: [Self; 58] = [
         Self::Hello,
         Self::Welcome,
         Self::Confirm,
@@ -115,12 +121,18 @@ impl FrameKind {
         Self::RepairRequest,
         Self::RepairReply,
         Self::Revocations,
+        Self::Invitation,
+        Self::InvitationReply,
+        Self::PresenceQuery,
+        Self::Presence,
+        Self::ForwardChange,
+        Self::ForwardChangeReply,
         Self::Trial,
     ];
 
     /// The last kind introduced by each format. Later formats use higher values than earlier ones.
     const LAST_OF_FORMAT: [(Self, Format); 3] =
-        [(Self::RepairReply, Format::FIRST), (Self::Revocations, Format::THIRD), (Self::Trial, Format::TRIAL)];
+        [(Self::RepairReply, Format::FIRST), (Self::ForwardChangeReply, Format::THIRD), (Self::Trial, Format::TRIAL)];
 
     /// Returns the kind with this wire value, or `None` if no supported format defines it.
     pub fn from_number(number: u8) -> Option<Self> {
@@ -162,6 +174,10 @@ impl FrameKind {
                 | Self::ServerHeartbeat
                 | Self::Fragment
                 | Self::Revocations
+                | Self::Invitation
+                | Self::InvitationReply
+                | Self::PresenceQuery
+                | Self::Presence
         )
     }
 
@@ -184,8 +200,13 @@ impl FrameKind {
         )
     }
 
-    /// Whether this kind says that the sender does not have the group. The acceptor may send it as a response. If the
-    /// dialer sends it, both ends discard the lineage that it announced.
+    /// Whether the acceptor may send this kind as a response, because it may not have an address for the dialer.
+    pub(super) fn may_come_from_acceptor(self) -> bool {
+        self.disowns_group() || matches!(self, Self::InvitationReply | Self::Presence)
+    }
+
+    /// Whether this kind says that the sender does not have the group. If the dialer sends it, both ends discard the
+    /// lineage that it announced.
     pub(super) fn disowns_group(self) -> bool {
         matches!(self, Self::Deleted | Self::NotStored)
     }
@@ -201,6 +222,7 @@ impl FrameKind {
                 | Self::SnapshotStart
                 | Self::SnapshotChunk
                 | Self::Forward
+                | Self::ForwardChange
                 | Self::RepairReply
                 | Self::Deleted
                 | Self::NotStored

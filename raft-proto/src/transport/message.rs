@@ -5,6 +5,7 @@
 //! Decoding verifies the CRC32C of every payload, so corrupted data never gets past this module.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
@@ -14,10 +15,11 @@ use super::forward::{self, ForwardAnswer, ForwardId, ForwardRow};
 use super::frame::{Frame, FrameDecoder, FrameDraft, MAX_FRAME_BYTES, check_length, read_metadata};
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ROW_BYTES, ServerHeartbeat};
 use super::kind::FrameKind;
+use super::placement::{Invitation, InvitationAnswer, Presence};
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, FIRST_INDEX, FirstState, Format, GroupId, Incarnation, Index, Lineage,
-    LogTime, Message, NewEntry, Position, Revision, Revocation, ServerId, SnapshotMeta, StateDigest, Term, Version,
-    VersionRange,
+    LogTime, MemberChange, Message, NewEntry, Outcome, Position, Revision, Revocation, ServerId, SnapshotMeta,
+    StateDigest, Term, Time, Version, VersionRange,
 };
 use crate::types::{Mark, cut, received};
 
@@ -249,6 +251,38 @@ pub enum PeerMessage {
     },
     /// The latest decisions about these client names that the sender knows.
     Revocations(Vec<Revocation>),
+    /// The group's leader asks the receiver to run the group.
+    Invitation(Invitation),
+    /// The response to [`PeerMessage::Invitation`], on the same connection.
+    InvitationReply(InvitationAnswer),
+    /// Asks what the receiver knows about the group. Retried until it is answered.
+    PresenceQuery {
+        /// Echoed in the response.
+        number: u64,
+    },
+    /// The response to [`PeerMessage::PresenceQuery`], on the same connection.
+    Presence {
+        /// The number in the query.
+        number: u64,
+        /// What the sender knows.
+        presence: Presence,
+    },
+    /// A membership change that the sender's application has requested. Sent once and never retried.
+    ForwardChange {
+        /// The request ID, which is echoed in the response.
+        request: ForwardId,
+        /// The steps of the change.
+        changes: Vec<MemberChange>,
+        /// How long the application waits.
+        timeout: Duration,
+    },
+    /// The response to [`PeerMessage::ForwardChange`].
+    ForwardChangeReply {
+        /// The request ID.
+        request: ForwardId,
+        /// How the change has ended.
+        outcome: Outcome,
+    },
     /// The frame added by [`Format::TRIAL`]. It has no meaning.
     Trial,
     /// The leader asks for the receiver's state digest at a digest request. Retried until it is answered.
@@ -336,7 +370,7 @@ impl Serialize for Rows<'_> {
 
 /// [`AppendOutcome`] on the wire.
 #[derive(Serialize, Deserialize)]
-enum Outcome {
+enum SentOutcome {
     Matched { through: Index },
     Conflict { previous: Index, hint: Position, last: Index },
 }
@@ -414,6 +448,12 @@ impl PeerMessage {
             Self::Versions { .. } => FrameKind::Versions,
             Self::FormatNeeded { .. } => FrameKind::FormatNeeded,
             Self::Revocations(_) => FrameKind::Revocations,
+            Self::Invitation(_) => FrameKind::Invitation,
+            Self::InvitationReply(_) => FrameKind::InvitationReply,
+            Self::PresenceQuery { .. } => FrameKind::PresenceQuery,
+            Self::Presence { .. } => FrameKind::Presence,
+            Self::ForwardChange { .. } => FrameKind::ForwardChange,
+            Self::ForwardChangeReply { .. } => FrameKind::ForwardChangeReply,
             Self::Trial => FrameKind::Trial,
             Self::DigestQuery { .. } => FrameKind::DigestQuery,
             Self::DigestReport { .. } => FrameKind::DigestReport,
@@ -461,8 +501,10 @@ impl PeerMessage {
                 }
                 Message::AppendReply { term, number, outcome } => {
                     let outcome = match outcome {
-                        AppendOutcome::Matched { through } => Outcome::Matched { through },
-                        AppendOutcome::Conflict { previous, hint, last } => Outcome::Conflict { previous, hint, last },
+                        AppendOutcome::Matched { through } => SentOutcome::Matched { through },
+                        AppendOutcome::Conflict { previous, hint, last } => {
+                            SentOutcome::Conflict { previous, hint, last }
+                        }
                     };
                     plain!(term, number, outcome)
                 }
@@ -477,6 +519,12 @@ impl PeerMessage {
             Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Vec::new()),
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Revocations(decisions) => plain!(decisions),
+            Self::Invitation(invitation) => plain!(invitation),
+            Self::InvitationReply(answer) => plain!(answer.clone().with_received_text()),
+            Self::PresenceQuery { number } => plain!(number),
+            Self::Presence { number, presence } => plain!(number, presence),
+            Self::ForwardChange { request, changes, timeout } => plain!(request, changes, (Time(0) + *timeout).0),
+            Self::ForwardChangeReply { request, outcome } => plain!(request, with_received_text(outcome.clone())),
             Self::Newcomer(newcomer) => plain!(newcomer),
             Self::Disproof { newcomer, disproof } => plain!(newcomer, disproof),
             Self::Lineage(lineage)
@@ -564,8 +612,8 @@ impl PeerMessage {
             }
             FrameKind::AppendReply => plain!(|term, number, outcome| {
                 let outcome = match outcome {
-                    Outcome::Matched { through } => AppendOutcome::Matched { through },
-                    Outcome::Conflict { previous, hint, last } => AppendOutcome::Conflict { previous, hint, last },
+                    SentOutcome::Matched { through } => AppendOutcome::Matched { through },
+                    SentOutcome::Conflict { previous, hint, last } => AppendOutcome::Conflict { previous, hint, last },
                 };
                 Self::Raft(Message::AppendReply { term, number, outcome })
             }),
@@ -576,6 +624,21 @@ impl PeerMessage {
             FrameKind::Removed => plain!(|index| Self::Raft(Message::Removed { index })),
             FrameKind::ServerHeartbeat => plain!(|heartbeat| Self::ServerHeartbeat(heartbeat)),
             FrameKind::Revocations => plain!(|decisions| Self::Revocations(decisions)),
+            FrameKind::Invitation => plain!(|invitation| Self::Invitation(invitation)),
+            FrameKind::InvitationReply => {
+                plain!(|answer| Self::InvitationReply(InvitationAnswer::with_received_text(answer)))
+            }
+            FrameKind::PresenceQuery => plain!(|number| Self::PresenceQuery { number }),
+            FrameKind::Presence => plain!(|number, presence| Self::Presence { number, presence }),
+            FrameKind::ForwardChange => plain!(|request, changes, timeout_ns| {
+                Self::ForwardChange { request, changes, timeout: Duration::from_nanos(timeout_ns) }
+            }),
+            FrameKind::ForwardChangeReply => plain!(|request, outcome| match outcome {
+                Outcome::MembersChanged { .. } | Outcome::NotApplied(_) | Outcome::Unknown(_) => {
+                    Self::ForwardChangeReply { request, outcome: with_received_text(outcome) }
+                }
+                _ => return Err(Violation::Value { kind, field: "outcome" }),
+            }),
             FrameKind::Newcomer => plain!(|newcomer| Self::Newcomer(newcomer)),
             FrameKind::Disproof => plain!(|newcomer, disproof| Self::Disproof { newcomer, disproof }),
             FrameKind::Lineage => plain!(|lineage| Self::Lineage(lineage)),
@@ -669,6 +732,16 @@ impl PeerMessage {
             | FrameKind::Fragment => return Err(Violation::NotAllowed { kind }),
         })
     }
+}
+
+/// Truncates and sanitizes the message in an outcome.
+fn with_received_text(mut outcome: Outcome) -> Outcome {
+    if let Outcome::NotApplied(reason) = &mut outcome
+        && let Some(text) = reason.text_mut()
+    {
+        *text = received(std::mem::take(text));
+    }
+    outcome
 }
 
 fn bootstrap_entry_row(entry: &Entry) -> EntryRow {

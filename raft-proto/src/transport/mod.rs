@@ -22,6 +22,7 @@ mod heartbeats;
 mod kind;
 mod message;
 mod outbox;
+mod placement;
 mod refusal;
 
 pub use backoff::Backoff;
@@ -36,6 +37,7 @@ pub use heartbeats::{ALL_GROUPS, HeartbeatReplyRow, HeartbeatRow, Load, ServerHe
 pub use kind::FrameKind;
 pub use message::{ENTRY_ROW_BYTES, NoCopy, PeerMessage, SnapshotRefusal, raft_messages};
 pub use outbox::frame_of;
+pub use placement::{Invitation, InvitationAnswer, Occasion, Presence};
 #[cfg(test)]
 pub(crate) use refusal::refused_frame;
 pub use refusal::{Refusal, RefusalKind, RefusedBy};

@@ -63,8 +63,9 @@ pub struct Configuration {
     /// The sorted voters of the old configuration during the joint phase of a change, and otherwise empty. Each of them
     /// also appears in `members`, where it is listed as a learner if it is being removed or demoted.
     pub outgoing_voters: Vec<ServerId>,
-    /// The last [`Configuration::MAX_REMOVED`] removed servers, oldest first. These IDs cannot be added again. A server
-    /// whose name was taken over by another member is not listed, because it may ask to reclaim that membership.
+    /// The last [`Configuration::MAX_REMOVED`] removed servers, oldest first. Only the same data directory can return
+    /// under such an ID. A server whose name was taken over by another member is not listed, because it may ask to
+    /// reclaim that membership.
     pub removed: Vec<ServerId>,
     /// The voters that a restore or a recovery left out, and that no server has replaced yet.
     pub vacancies: Vec<Vacancy>,
@@ -95,7 +96,7 @@ pub struct Change {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MemberChange {
-    /// Adds a server. The server must be reachable at `address`, and its ID must not have been removed from the group.
+    /// Adds a server. The server must be reachable at `address`. It may have been a member before.
     Add {
         /// The server's ID.
         id: ServerId,
@@ -255,12 +256,17 @@ impl Configuration {
     pub(crate) fn with_members(&self, members: Vec<Member>) -> Self {
         let has_place =
             |old: &Member| members.iter().any(|it| it.id == old.id || old.name.is_some() && it.name == old.name);
-        let mut removed = self.removed.clone();
+        let mut removed = self.removed_except(&members);
         removed.extend(self.members.iter().filter(|old| !has_place(old)).map(|old| old.id));
         removed.drain(..removed.len().saturating_sub(Self::MAX_REMOVED));
         let (settings, versions) = (self.settings.clone(), self.versions);
         let vacancies = self.vacancies_with(&members);
         Self { members, outgoing_voters: Vec::new(), removed, vacancies, change: None, settings, versions }
+    }
+
+    /// Returns the removed servers that are not among `members`.
+    pub(crate) fn removed_except(&self, members: &[Member]) -> Vec<ServerId> {
+        self.removed.iter().copied().filter(|id| members.iter().all(|member| member.id != *id)).collect()
     }
 
     /// Returns the voter or learner with this ID.

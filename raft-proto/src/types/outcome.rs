@@ -27,6 +27,16 @@ impl RequestId {
         self.0 >> 62 == 2
     }
 
+    /// Whether the request came from the local application.
+    pub(crate) fn is_from_application(self) -> bool {
+        self.0 >> 62 == 0
+    }
+
+    /// Creates the ID for a request that another member has forwarded.
+    pub(crate) fn of_peer(number: u64) -> Self {
+        Self(3 << 62 | number)
+    }
+
     /// Creates the ID for a request that opens, renews or closes a session object's session.
     pub(crate) fn of_session_object(number: u64) -> Self {
         Self(1 << 62 | number)

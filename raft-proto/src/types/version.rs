@@ -20,7 +20,7 @@ impl Format {
     /// The first stable format, which every release since 1.0.0-rc.2 supports. Data in format 1 is read as this format.
     pub const FIRST: Self = Self(2);
 
-    /// Adds the Revocations frame, the no-op that skips revisions, and evaluation.
+    /// Adds the Revocations frame, the no-op that skips revisions, evaluation, and leaving and rejoining a group.
     pub const THIRD: Self = Self(3);
 
     /// The newest format that this release supports.

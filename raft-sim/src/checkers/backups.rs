@@ -99,6 +99,7 @@ pub(crate) fn restore(
         name,
         address: Some(address),
         metadata: None,
+        groups: None,
         options: RecoveryOptions::new(revision_floor, false),
         clock,
     };

@@ -72,6 +72,11 @@ impl World {
             }
             Effect::Started { group, result } => return stops::started(self, server, group, result),
             Effect::Ended { group, is_deleted, .. } => return self.group_ended(server, group_at(group), is_deleted),
+            Effect::Placed { group } => {
+                if let Some(placement) = self.endpoint(server).and_then(|endpoint| endpoint.placement(group)) {
+                    self.notify(server, &Notice::Placed { group: group_at(group), placement });
+                }
+            }
             Effect::Ask { .. } => unreachable!("operators never connect to a simulated server"),
             Effect::Operated { call, answer } => self.notify(server, &Notice::Operated { call, answer: &answer }),
             Effect::HostEvent(host_event) => return self.host_event(server, host_event),

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use raft_proto::apply::{Batch, Command, Completion, Executor, Task, TaskResult};
 use raft_proto::client::OperatorAnswer;
 use raft_proto::endpoint::{Abilities, ConnectionId, HostEvent, LocalServer, OpenError, Outcome, Report, Settings};
-use raft_proto::types::{Divergence, Entry, FileName, GroupId, Message, Revision, SessionKey, WallTime};
+use raft_proto::types::{Divergence, Entry, FileName, GroupId, Message, Placement, Revision, SessionKey, WallTime};
 
 use super::{Checked, World};
 use crate::faults::moments::Moment;
@@ -30,6 +30,11 @@ pub(crate) trait Extension: Any {
 
     /// Adjusts the arguments with which a server starts.
     fn configure(&mut self, world: &mut World, server: usize, arguments: &mut Arguments) {}
+
+    /// Returns whether the application postpones the start of a group. This extension then starts it.
+    fn postpones_start(&mut self, world: &mut World, server: usize, group: usize) -> bool {
+        false
+    }
 
     /// Takes care of a rejected server if the rejection is legitimate. Returns whether it did.
     fn handle_rejection(&mut self, world: &mut World, server: usize, rejection: Rejection<'_>) -> bool {
@@ -90,6 +95,10 @@ pub(crate) enum Rejection<'a> {
 pub(crate) enum Notice<'a> {
     /// A group reached a critical moment.
     Moment { group: usize, moment: Moment },
+    /// The process has synced what it found on disk.
+    Ready,
+    /// A group's placement may have changed.
+    Placed { group: usize, placement: Placement },
     /// The application is about to start a group.
     GroupStarting { group: usize },
     /// The application has closed the state machine of a stopped group.

@@ -12,7 +12,7 @@ use super::{Checked, Due, Process, Scheduled, World, group_id, server_id};
 use crate::calls::Call;
 use crate::checkers::observed;
 use crate::checkers::violation::Violation;
-use crate::cluster::extensions::{Arguments, Notice, Rejection};
+use crate::cluster::extensions::{Arguments, Extension, Notice, Rejection};
 use crate::faults::moments::{Moment, NOMINAL_RATE};
 use crate::run::trace::Kind;
 use crate::scenarios::administration;
@@ -111,7 +111,8 @@ impl World {
 
     /// Starts a group as the application would, using the same call for the first start and for every restart.
     pub(crate) fn start_group(&mut self, server: usize, group: usize) -> Checked {
-        if self.is_witness(server) {
+        let postpones = |it: &mut dyn Extension, world: &mut Self| it.postpones_start(world, server, group).then_some(());
+        if self.is_witness(server) || self.first_extension(postpones).is_some() {
             return Ok(());
         }
 
@@ -243,6 +244,7 @@ impl World {
             let number = process.endpoint.server_status().incarnation.number;
             self.servers[server].unreported_recoveries.clear();
             self.note(server, Kind::Ready, [number]);
+            self.notify(server, &Notice::Ready);
         }
 
         observed::check_observed(self, server, was_ready)?;

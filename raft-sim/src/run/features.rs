@@ -133,6 +133,8 @@ features! {
     Overload = "overload", 8;
     /// State machines that run their commands on the leader, with random results.
     Evaluation = "evaluation", 35;
+    /// Groups that move, and servers that discard a group and join it again.
+    Moves = "moves", 20;
 }
 
 /// The features that cannot be combined. A seed that picks both keeps the one that comes first in [`Feature::ALL`].
@@ -179,6 +181,7 @@ const NOT_BEYOND_BOUNDS: &[Feature] = {
         AilingMember,
         SlowMinority,
         Overload,
+        Moves,
     ]
 };
 
@@ -188,7 +191,7 @@ impl Feature {
         match self {
             Self::ManyGroups => Self::Groups,
             Self::LostVolumes => Self::Names,
-            Self::QuorumLoss => Self::Operators,
+            Self::QuorumLoss | Self::Moves => Self::Operators,
             Self::CorruptState => Self::Digests,
             Self::LeaseReads => Self::Leases,
             Self::CarelessClients => Self::Sessions,
@@ -342,7 +345,7 @@ mod tests {
     fn disabling_a_feature_removes_only_it_and_what_builds_on_it() {
         for seed in 0..100 {
             let reductions = vec![Reduction::Feature(Feature::Operators)];
-            let expected = chosen(seed, &[]).filter(|it| it != Feature::Operators && it != Feature::QuorumLoss);
+            let expected = chosen(seed, &[]).filter(|it| ![Feature::Operators, Feature::QuorumLoss, Feature::Moves].contains(&it));
             assert_eq!(Features::choose(&Options { seed, reductions, ..Options::default() }), expected);
         }
     }

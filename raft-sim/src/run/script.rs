@@ -36,6 +36,7 @@ use crate::scenarios::limits::ChangedLimits;
 use crate::scenarios::lineages::Lineages;
 use crate::scenarios::mistakes::OperatorMistake;
 use crate::scenarios::misuse::Misuse;
+use crate::scenarios::moves::Moves;
 use crate::scenarios::quiescence::QuiescentCut;
 use crate::scenarios::recovery::UndoneRecoveries;
 use crate::scenarios::remedies::Remedies;
@@ -44,7 +45,7 @@ use crate::scenarios::slow_minority::SlowMinority;
 use crate::scenarios::stall::Stall;
 use crate::scenarios::upgrades::{PROGRAMS, Programs};
 use crate::scenarios::volumes::Volumes;
-use crate::scenarios::{administration, backups, digests, operators, quorum, upgrades, volumes};
+use crate::scenarios::{administration, backups, digests, moves, operators, quorum, upgrades, volumes};
 
 /// Creates the world for a seed and schedules its first events. The trace keeps its last `keep` records.
 pub(crate) fn world_of(options: &Options, keep: usize) -> World {
@@ -73,6 +74,9 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
         extensions.add(Intruders::new(stream(Feature::Intruders)));
     }
     extensions.add(Administration::new(stream(Feature::Administration)));
+    if profile.features.has(Feature::Moves) {
+        extensions.add(Moves::new(stream(Feature::Moves)));
+    }
     extensions.add(Remedies::default());
     extensions.add(Abandonments::default());
     extensions.add(SessionClients::new(profile));
@@ -133,6 +137,7 @@ fn schedule_actions(world: &mut World) {
         (Some(profile.fault_interval), Scheduled::fault(injection::inject_random)),
         (after(true, 200), Scheduled::action(requests::request_unless_paused)),
         (after(profile.has_operator(), 500), Scheduled::fault(operators::operate)),
+        (after(profile.features.has(Feature::Moves), 600), Scheduled::fault(moves::act)),
         (after(has_sessions, 250), Scheduled::action(sessions::session_request)),
         (after(extensions[REMOTE].count > 0, 100), remote::scheduled(remote::Due::Act)),
         (attacks.shape_interval, Scheduled::fault(attacks::shape)),

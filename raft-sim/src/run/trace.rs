@@ -104,6 +104,7 @@ kinds! {
     Stall = "a partition persists",
     LeftBehind = "is left behind while the others continue",
     StopGroup = "request {}: stop group {}",
+    DiscardGroup = "discard group {} (loss accepted: {})",
     DeleteGroup = "request {}: delete group {}",
     GroupEnded = "group {} has stopped on this server (deleted: {})",
     Configure = "is reconfigured",

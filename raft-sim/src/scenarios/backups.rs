@@ -72,7 +72,8 @@ impl Extension for Backups {
     fn notify(&mut self, world: &mut World, server: usize, notice: &Notice<'_>) {
         match (notice, &mut self.running) {
             (Notice::Operated { call, answer }, Some(running)) if !is_cut_off(world, running.machine, server) => {
-                let Some(slot) = running.answers.iter_mut().rev().nth((self.last_call - call) as usize) else { return };
+                let Some(age) = self.last_call.checked_sub(*call) else { return };
+                let Some(slot) = running.answers.iter_mut().rev().nth(age as usize) else { return };
                 *slot = Some((*answer).clone());
                 if let Some(answers) = running.answers.iter().cloned().collect() {
                     let delay = world.network.latency(&mut self.rng);

@@ -17,6 +17,7 @@ pub(crate) mod limits;
 pub(crate) mod lineages;
 pub(crate) mod mistakes;
 pub(crate) mod misuse;
+pub(crate) mod moves;
 pub(crate) mod operators;
 pub(crate) mod quiescence;
 pub(crate) mod quorum;

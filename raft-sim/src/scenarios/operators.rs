@@ -59,6 +59,16 @@ fn cancel(world: &mut World, server: usize, group: usize) -> Checked {
 fn change(world: &mut World, server: usize, group: usize, timeout: Duration) -> Checked {
     let Some(configuration) = world.configuration_of(server, group) else { return Ok(()) };
     let changes: Vec<_> = (0..world.rng.usize(1..=3)).map(|_| draw_change(world, &configuration)).collect();
+    request_change(world, server, group, changes, timeout)
+}
+
+pub(super) fn request_change(
+    world: &mut World,
+    server: usize,
+    group: usize,
+    changes: Vec<MemberChange>,
+    timeout: Duration,
+) -> Checked {
     let Some((tag, request_id)) = world.begin_operation(server, group, Request::Change) else { return Ok(()) };
     volumes::note_request(world, group, &changes);
     world.note(server, Kind::ChangeMembers, [tag, group as u64 + 1, changes.len() as u64]);
@@ -107,6 +117,6 @@ fn draw_change(world: &mut World, configuration: &Configuration) -> MemberChange
     }
 }
 
-fn address_of(world: &mut World, server: usize) -> String {
+pub(super) fn address_of(world: &mut World, server: usize) -> String {
     format!("s{}:{}", world.servers[server].place, world.rng.u8(1..9))
 }

@@ -10,14 +10,15 @@ mod creation;
 mod credentials;
 mod error;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_proto::client::{OperatorAnswer, OperatorRequest};
+use raft_proto::client::{Inventory, OperatorAnswer, OperatorRequest};
 use raft_proto::endpoint::{GroupStatus, NotApplied, Outcome, ServerStatus as EngineStatus};
 use raft_proto::types::{
-    ConsistencyCheck, EventReport, GroupId, GroupSummary, Index, LogLevel, MemberChange, Revision, ServerHealth,
-    ServerId,
+    ConsistencyCheck, EventReport, GroupId, GroupSummary, Index, LogLevel, Member, MemberChange, Revision,
+    ServerHealth, ServerId,
 };
 
 use self::connection::{Connection, Connector};
@@ -96,6 +97,17 @@ pub struct InactiveGroups {
     pub omitted: Vec<GroupId>,
 }
 
+/// The groups of which a server has data.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Holdings {
+    /// The server's ID.
+    pub server: ServerId,
+    /// Whether it is a witness.
+    pub is_witness: bool,
+    /// The members of each group according to this server, without their metadata.
+    pub groups: BTreeMap<GroupId, Vec<Member>>,
+}
+
 impl Operator {
     /// Reads the credential files and connects to the server at `address`, given as `host:port`.
     ///
@@ -167,18 +179,38 @@ impl Operator {
     /// # Errors
     /// Fails if the server does not respond in time.
     pub fn inactive_groups(&mut self, timeout: Duration) -> Result<InactiveGroups, OperatorError> {
+        let mut groups = InactiveGroups::default();
+        for page in self.inventory(timeout)? {
+            groups.stopped.extend(page.stopped_groups());
+            groups.omitted.extend(page.omitted_groups());
+        }
+        Ok(groups)
+    }
+
+    /// Returns the groups of which the server has data, whether or not they are running.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond in time.
+    #[doc(hidden)]
+    pub fn holdings(&mut self, timeout: Duration) -> Result<Holdings, OperatorError> {
+        let pages = self.inventory(timeout)?;
+        let groups = pages.iter().flat_map(Inventory::stored_groups).map(|(group, members)| (group, members.to_vec()));
+        Ok(Holdings { server: self.server, is_witness: pages[0].is_witness, groups: groups.collect() })
+    }
+
+    /// Returns at least one page.
+    fn inventory(&mut self, timeout: Duration) -> Result<Vec<Inventory>, OperatorError> {
         let deadline = Deadline::after(timeout);
-        let (mut groups, mut next) = (InactiveGroups::default(), Some(GroupId(0)));
+        let (mut pages, mut next) = (Vec::new(), Some(GroupId(0)));
         while let Some(from) = next {
             let page = match self.ask(GroupId(0), &OperatorRequest::Inventory { from }, deadline)? {
                 OperatorAnswer::Inventory(page) => page,
                 other => return Err(self.error_from(other)),
             };
-            groups.stopped.extend(page.stopped_groups());
-            groups.omitted.extend(page.omitted_groups());
             next = page.next.filter(|next| *next > from);
+            pages.push(page);
         }
-        Ok(groups)
+        Ok(pages)
     }
 
     /// Returns a group's status and members, as reported by [`Group::status`](crate::Group::status) on the server.
@@ -369,6 +401,25 @@ impl Operator {
     #[doc(hidden)]
     pub fn abandon_group(&mut self, group: GroupId, timeout: Duration) -> Result<(), OperatorError> {
         match self.ask(group, &OperatorRequest::Abandon { timeout }, Deadline::after(timeout))? {
+            OperatorAnswer::Ended(Outcome::GroupStopped) => Ok(()),
+            other => Err(self.error_from(other)),
+        }
+    }
+
+    /// Discards the connected server's copy of a group that has removed it, or has been recovered without it.
+    /// `accepts_data_loss` allows that even if the copy may be the last one.
+    ///
+    /// # Errors
+    /// See [`Server::discard_group`](crate::Server::discard_group).
+    pub fn discard_group(
+        &mut self,
+        group: GroupId,
+        accepts_data_loss: bool,
+        timeout: Duration,
+    ) -> Result<(), OperatorError> {
+        // The server explains a refusal only once its own time is up.
+        let request = OperatorRequest::Discard { is_accepted: accepts_data_loss, timeout: timeout - timeout / 4 };
+        match self.ask(group, &request, Deadline::after(timeout))? {
             OperatorAnswer::Ended(Outcome::GroupStopped) => Ok(()),
             other => Err(self.error_from(other)),
         }

@@ -61,6 +61,9 @@ impl Bootstrapping {
         if members.len() > Configuration::MAX_MEMBERS {
             return Err(format!("a group can have at most {} members", Configuration::MAX_MEMBERS));
         }
+        if members.iter().any(|member| member.name.is_some()) {
+            return Err("a server with a fixed ID needs the IDs and addresses of the members, not their names".into());
+        }
         if members.iter().any(|member| member.id.0 == 0) {
             return Err("server ID 0 is invalid: IDs start at 1".into());
         }
@@ -205,6 +208,7 @@ mod tests {
             priority: Priority(1),
             address: format!("host:{id}"),
             metadata: vec![1],
+            name: None,
         };
         ids.iter().map(member).collect()
     }

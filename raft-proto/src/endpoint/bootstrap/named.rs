@@ -14,6 +14,10 @@
 //! 3. An entry accepted by a majority is *chosen*. Those members never report being empty, so no later entry can be
 //!    created. An initial member accepts a chosen entry regardless of its promises, because the group may need its
 //!    vote.
+//!
+//! The application may *place* a group on some of the initial members, which then follow these rules among themselves.
+//! The group may have moved to the other initial members since, so the coordinator also needs each of those to report
+//! that it has never had the group, and is not bootstrapping it.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +29,7 @@ use crate::endpoint::event::ConnectionId;
 use crate::endpoint::peers::Peers;
 use crate::endpoint::settings::{InitialMember, Settings};
 use crate::stored::BootstrapEntry;
-use crate::transport::{Peer, PeerMessage};
+use crate::transport::{Peer, PeerMessage, Presence};
 use crate::types::{
     Ballot, ClusterId, FirstState, GroupId, GroupSettings, Member, MemberRole, Priority, ServerId, ServerName, Time,
 };
@@ -42,8 +46,16 @@ const MAX_BALLOT_STEP: u64 = 1 << 16;
 #[derive(Debug)]
 pub(crate) struct NamedBootstrap {
     me: ServerName,
-    /// Sorted by name.
+    /// The group's initial members, sorted by name.
     initial_members: Vec<InitialMember>,
+    /// The server's other initial members, on which the group is not placed.
+    outsiders: Vec<InitialMember>,
+    /// The first of the group's initial members. A witness does not know them, and follows any coordinator.
+    coordinator: ServerName,
+    /// Coordinator only: when each outsider last reported that it has never had the group, or `None` if it has.
+    absent: BTreeMap<ServerName, Option<Time>>,
+    /// Coordinator only: whether another of the group's initial members has reported that it belongs to a cluster.
+    has_cluster: bool,
     settings: GroupSettings,
     /// The hash of all arguments. A witness adopts the coordinator's hash because it does not know the group's
     /// settings.
@@ -56,21 +68,40 @@ pub(crate) struct NamedBootstrap {
 }
 
 impl NamedBootstrap {
-    /// Returns `None` if `me` is not an initial member.
+    /// Places the group on the servers in `names`, or on all of them if it is empty. Returns `None` if `me` is not one
+    /// of those.
     pub(crate) fn new(
         (cluster, group): (&ClusterId, GroupId),
         me: ServerName,
-        mut initial_members: Vec<InitialMember>,
+        (mut servers, names): (Vec<InitialMember>, &[ServerName]),
         settings: GroupSettings,
     ) -> Option<Self> {
-        initial_members.sort_by_key(|initial_member| initial_member.name);
-        let digest = digest_of_initial_members(cluster, group, &initial_members, &settings);
-        let is_initial_member = initial_members.iter().any(|initial_member| initial_member.name == me);
-        is_initial_member.then(|| Self { me, initial_members, settings, digest, number: 0, empty: BTreeMap::new() })
+        servers.sort_by_key(|server| server.name);
+        let (initial_members, outsiders): (Vec<_>, _) =
+            servers.into_iter().partition(|server| names.is_empty() || names.contains(&server.name));
+        initial_members.iter().find(|initial_member| initial_member.name == me)?;
+
+        Some(Self {
+            me,
+            digest: digest_of_initial_members(cluster, group, &initial_members, &settings),
+            coordinator: initial_members[0].name,
+            initial_members,
+            outsiders,
+            absent: BTreeMap::new(),
+            has_cluster: false,
+            settings,
+            number: 0,
+            empty: BTreeMap::new(),
+        })
     }
 
-    fn coordinator(&self) -> ServerName {
-        self.initial_members[0].name
+    /// The name under which storage keeps the promise to the coordinator.
+    fn promisee(&self, settings: &Settings) -> Option<ServerName> {
+        Some(self.coordinator).filter(|name| settings.initial_members.iter().any(|other| other.name < *name))
+    }
+
+    pub(crate) fn has_cluster(&self) -> bool {
+        self.has_cluster
     }
 
     /// The addresses of all initial members.
@@ -84,21 +115,35 @@ impl NamedBootstrap {
 
     /// Returns this server's ballot if it is the bootstrap coordinator.
     fn ballot(&self, cx: &Context<'_>) -> Option<Ballot> {
-        (self.me == self.coordinator()).then(|| Ballot { number: self.number, coordinator: cx.me() })
+        (self.me == self.coordinator).then(|| Ballot { number: self.number, coordinator: cx.me() })
     }
 
     /// Reports that this server is empty. The coordinator reports to every initial member. The other initial members
     /// report to every coordinator, once their promise is durable.
     pub(crate) fn introduce(&self, cx: &mut Context<'_>, to: ServerId) {
         let Some(name) = cx.peers.peer(to).and_then(|peer| peer.name).filter(|&name| name != self.me) else { return };
+        if self.me == self.coordinator && !self.outsiders.is_empty() {
+            cx.peers.send_if_supported(cx.common.id, to, &PeerMessage::PresenceQuery { number: 0 });
+        }
+
+        let promised = cx.log.storage.promised(self.promisee(cx.settings));
         let ballot = match self.ballot(cx) {
             Some(own) => self.is_initial_member(name).then_some(own),
-            None => {
-                cx.log.storage.promised().filter(|_| name == self.coordinator() && cx.log.storage.is_promise_durable())
-            }
+            None => promised.filter(|_| name == self.coordinator && cx.log.storage.is_promise_durable()),
         };
         if let Some(ballot) = ballot {
             cx.send(to, &PeerMessage::NamedBootstrap { digest: self.digest, ballot, offer: cx.common.offer });
+        }
+    }
+
+    /// Coordinator only: handles a peer's report of what it knows about the group.
+    pub(crate) fn on_presence(&mut self, now: Time, peer: &Peer, presence: &Presence) {
+        let Some(name) = peer.name else { return };
+        if self.is_initial_member(name) {
+            self.has_cluster |= matches!(presence, Presence::Absent { has_cluster: true, .. });
+        } else if self.outsiders.iter().any(|outsider| outsider.name == name) {
+            let is_absent = matches!(presence, Presence::Absent { is_bootstrapping: false, .. });
+            self.absent.insert(name, is_absent.then_some(now));
         }
     }
 
@@ -111,14 +156,14 @@ impl NamedBootstrap {
         digest: [u8; 32],
         (ballot, offer): (Ballot, Option<FirstState>),
     ) -> Result<(), String> {
-        if cx.settings.is_witness && peer.name == Some(self.coordinator()) {
-            self.digest = digest;
+        if let Some(name) = peer.name.filter(|&name| cx.settings.is_witness && self.is_initial_member(name)) {
+            (self.coordinator, self.digest) = (name, digest);
         }
         let Some(name) = peer.name.filter(|&name| digest == self.digest && self.is_initial_member(name)) else {
             let (group, me, other) = (cx.id(), self.me, peer.id);
             return Err(format!(
-                "{me} and server {other} were started for group {group} with different `initial_members`: use the \
-                 same value on all servers"
+                "{me} and server {other} were started for group {group} with different `initial_members` or \
+                 member lists: use the same values on all servers"
             ));
         };
 
@@ -132,15 +177,16 @@ impl NamedBootstrap {
             if Some(ballot) == self.ballot(cx) {
                 self.empty.insert(name, (connection, cx.now, offer));
             }
-        } else if name == self.coordinator() {
+        } else if name == self.coordinator {
             // A former coordinator that no longer owns its address may still dial in. Without this check, the two
             // coordinators would outbid each other forever.
             let is_reached = cx.peers.peer(peer.id).is_some_and(|dialed| dialed.identity == peer.identity);
-            let promised = cx.log.storage.promised();
+            let promisee = self.promisee(cx.settings);
+            let promised = cx.log.storage.promised(promisee);
             let highest = promised.map_or(0, |promised| promised.number).saturating_add(MAX_BALLOT_STEP);
             let ballot = Ballot { number: ballot.number.min(highest), coordinator: peer.id };
             if Some(ballot) > promised && (is_reached || promised.is_none()) {
-                cx.log.storage.promise(ballot);
+                cx.log.storage.promise(promisee, ballot);
             }
             self.introduce(cx, peer.id);
         }
@@ -150,12 +196,18 @@ impl NamedBootstrap {
     /// Returns the bootstrap entry if this server is the bootstrap coordinator and every other initial member is
     /// connected in both directions and reports being empty.
     pub(crate) fn bootstrap_entry(&self, cx: &Context<'_>) -> Option<BootstrapEntry> {
+        let is_fresh = |at| cx.now.since(at) < cx.settings.election_timeout * EMPTY_REPORT_TIMEOUTS;
+        let is_absent =
+            |outsider: &InitialMember| self.absent.get(&outsider.name).copied().flatten().is_some_and(is_fresh);
+        if !self.outsiders.iter().all(is_absent) {
+            return None;
+        }
+
         let empty = |name| {
             let &(connection, at, _) = self.empty.get(&name)?;
             let said = cx.peers.peer_at(connection)?;
-            let is_fresh = cx.now.since(at) < cx.settings.election_timeout * EMPTY_REPORT_TIMEOUTS;
             let is_reached = cx.peers.peer(said.id).is_some_and(|peer| peer.identity == said.identity);
-            (is_fresh && is_reached).then_some((said.id, said.identity, said.is_witness))
+            (is_fresh(at) && is_reached).then_some((said.id, said.identity, said.is_witness))
         };
 
         let member = |initial_member: &InitialMember| {
@@ -181,9 +233,15 @@ impl NamedBootstrap {
     /// Explains why the group has not been bootstrapped yet.
     pub(crate) fn obstacle(&self, peers: &Peers) -> String {
         let connected: Vec<_> = peers.connected().filter_map(|id| peers.peer(id)?.name).collect();
-        let missing = self.initial_members.iter().filter(|it| it.name != self.me && !connected.contains(&it.name));
+        let servers = self.initial_members.iter().chain(&self.outsiders);
+        let missing = servers.filter(|it| it.name != self.me && !connected.contains(&it.name));
         let missing: Vec<_> = missing.map(|it| format!("{} ({})", it.name, it.address)).collect();
-        if missing.is_empty() {
+        let is_coordinator = |peer: &&Peer| peer.name == Some(self.coordinator);
+        if peers.connected().filter_map(|id| peers.peer(id)).find(is_coordinator).is_some_and(|peer| peer.is_witness) {
+            format!("{} is a witness, so its name must not sort first among the group's members", self.coordinator)
+        } else if let Some((name, _)) = self.absent.iter().find(|(_, since)| since.is_none()) {
+            format!("{name} has or has had a group with this ID, or was started with other members for it")
+        } else if missing.is_empty() {
             "not all initial members have started the group, or they cannot reach this server at the address in their \
              `initial_members`"
                 .into()
@@ -208,13 +266,26 @@ pub(crate) fn is_chosen(bootstrapped: &Bootstrapped) -> bool {
 /// Checks a bootstrap entry received from a peer. If the entry lists this server as an initial member, it must either
 /// be chosen or carry the promised ballot.
 pub(crate) fn check_ballot(cx: &Context<'_>, payload: &BootstrapEntry, is_chosen: bool) -> Result<(), String> {
-    if is_chosen || payload.configuration().member(cx.me()).is_none() || payload.ballot == cx.log.storage.promised() {
+    if is_chosen || payload.configuration().member(cx.me()).is_none() || cx.log.storage.is_promised(payload.ballot) {
         return Ok(());
     }
     Err("the first initial member lost its directory during bootstrap, and the group has not elected a leader since. \
          If this persists while all initial members are running, run `raftctl status` against all of \
          them, which shows how to abandon this bootstrap"
         .into())
+}
+
+/// Checks the names of the servers on which the application places a new group.
+pub(crate) fn check_names(settings: &Settings, names: &[ServerName]) -> Result<(), String> {
+    for (at, &name) in names.iter().enumerate() {
+        if settings.initial_member(name).is_none() {
+            return Err(format!("the member list contains {name}, which is not in the `initial_members` setting"));
+        }
+        if names[..at].contains(&name) {
+            return Err(format!("the member list contains {name} twice"));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that `initial_members`, if set, includes all of these voters. The initial members bootstrap a new group if

@@ -10,7 +10,7 @@
 use crate::endpoint::context::Context;
 use crate::endpoint::settings::MemberSpec;
 use crate::transport::{Peer, PeerMessage};
-use crate::types::{Index, Member, ServerId, ServerName, Time};
+use crate::types::{Format, Index, Member, ServerId, ServerName, Time};
 
 /// The number of election timeouts for which one of a member's two candidate addresses is dialed before switching to
 /// the other.
@@ -28,9 +28,9 @@ pub(crate) fn ask(cx: &mut Context<'_>, peer: ServerId) {
     cx.send(peer, &PeerMessage::PlaceRequest { lineage });
 }
 
-/// Handles a membership request from a named server that does not have a conflicting lineage. Returns whether a
-/// committed configuration includes that server.
-pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
+/// Handles a membership request from a named server that does not have a conflicting lineage. `is_empty` means that
+/// it does not have the group. Returns whether a committed configuration includes that server.
+pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer, is_empty: bool) -> bool {
     let (Some(raft), Some(name)) = (cx.common.raft(), peer.name) else { return false };
     let (configuration, leader) = (raft.configuration().clone(), raft.leader());
     let (index, committed) = raft.configuration_at(raft.commit_index());
@@ -47,11 +47,12 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer) -> bool {
         found.and_then(|found| cx.common.run(|raft| raft.admit_successor(now, (id, peer.into()), found))) == Some(true)
     };
     let reason = match (holder, cx.settings.replace_after) {
-        _ if configuration.removed.contains(&id) => {
+        _ if configuration.removed.contains(&id) && (place.is_none() || !is_empty) => {
             cx.common.run(|raft| raft.notify_if_removed(id));
-            format!(
-                "server {id} has been removed from the group: to add {name} again, start it with an empty directory"
-            )
+            format!("server {id} has been removed from the group: {name} is waiting for an operator to add it again")
+        }
+        _ if configuration.removed.contains(&id) && configuration.versions.format < Format::THIRD => {
+            format!("server {id} can return as {name} once the group has a newer format: run `raftctl upgrade`")
         }
         _ if leader.is_none() => {
             format!(

@@ -13,6 +13,8 @@
 //!
 //! A *named* server always joins. If it is an initial member, it may bootstrap the group in the meantime (`named.rs`).
 //!
+//! A server that has discarded the group only joins, and only at a leader's invitation (`../lifecycle/discard.rs`).
+//!
 //! A member neither requests nor grants votes until the bootstrap entry is durable.
 
 use std::collections::BTreeSet;
@@ -27,9 +29,10 @@ use crate::endpoint::creation::Creation;
 use crate::endpoint::event::{ConnectionId, HostEvent};
 use crate::endpoint::peers::Peers;
 use crate::raft::{Directory, Raft, Restored};
+use crate::storage::Record;
 use crate::stored::{BootstrapEntry, lineage_of};
-use crate::transport::{Peer, PeerMessage};
-use crate::types::{Ballot, Entry, FirstState, Lineage, Position, Role, ServerId, Time};
+use crate::transport::{Invitation, Peer, PeerMessage, Presence};
+use crate::types::{Ballot, Entry, FirstState, Floor, HardState, Lineage, Position, Role, ServerId, Time};
 
 /// This server's progress toward obtaining a group's bootstrap entry.
 #[derive(Debug, Default)]
@@ -60,6 +63,8 @@ pub(crate) struct Joining {
     holders: BTreeSet<ServerId>,
     /// On a witness with a fixed ID, the hash of the bootstrap arguments most recently received from a full member.
     agreed: Option<[u8; 32]>,
+    /// The latest invitation, and the leader that sent it.
+    invitation: Option<(ServerId, Invitation)>,
 }
 
 impl Bootstrap {
@@ -112,7 +117,13 @@ impl Bootstrap {
             Self::Joining(joining) => joining.named().is_some(),
             Self::Done => false,
         };
-        creation.obstacle(now, addresses.into_iter(), common.offer.is_some()).filter(|_| is_ready)
+        let has_cluster = matches!(self, Self::Joining(Joining { named: Some(named), .. }) if named.has_cluster());
+        creation.obstacle(now, addresses.into_iter(), common.offer.is_some() || has_cluster).filter(|_| is_ready)
+    }
+
+    /// Whether this server is ready to bootstrap the group with members that it has chosen.
+    pub(crate) fn chooses_members(&self) -> bool {
+        matches!(self, Self::Bootstrapping(_) | Self::Joining(Joining { named: Some(_), .. }))
     }
 
     /// The addresses of the initial members, if this server is one of them and does not have the group yet.
@@ -253,7 +264,7 @@ impl Bootstrap {
         let (own_digest, bootstrapped) = match (&mut *self, cx.common.bootstrapped.as_ref()) {
             // Only respond to full members, because two witnesses would respond to each other forever.
             (Self::Joining(joining), _) if cx.settings.is_witness && !said.directory.is_witness => {
-                joining.agreed = (!said.is_bootstrapped).then_some(digest);
+                joining.agreed = (!said.is_bootstrapped && cx.common.floor.is_none()).then_some(digest);
                 return self.introduce(cx, from);
             }
             (Self::Joining(_), _) | (Self::Done, None) => return,
@@ -328,6 +339,24 @@ impl Bootstrap {
         self.bootstrap_if_ready(cx);
     }
 
+    /// Handles an initial member's report of what it knows about a group that this named server is placing.
+    pub(crate) fn on_presence(&mut self, cx: &mut Context<'_>, peer: &Peer, presence: &Presence) {
+        if let Self::Joining(Joining { named: Some(named), .. }) = self {
+            named.on_presence(cx.now, peer, presence);
+            self.bootstrap_if_ready(cx);
+        }
+    }
+
+    /// Handles a leader's invitation to a group that this server may not have yet.
+    pub(crate) fn on_invitation(&mut self, cx: &mut Context<'_>, from: ServerId, invitation: Invitation) {
+        let Self::Joining(joining) = self else { return };
+        // A named server gets another invitation in response to its request.
+        let is_repeated = joining.invitation.replace((from, invitation)).is_some() && cx.settings.name.is_some();
+        if !is_repeated {
+            self.ask_to_join(cx, from);
+        }
+    }
+
     /// Stops this named server from participating in a bootstrap, because `holder` has reported that the group exists.
     pub(crate) fn on_group_exists(&mut self, holder: ServerId) {
         if let Self::Joining(joining) = self {
@@ -368,7 +397,7 @@ impl Bootstrap {
             BootstrapEntry::new(&cx.server.me.cluster, cx.id(), members, settings, &directories, cx.first_revision());
         let payload = payload.with_versions(|members| cx.first_versions(members));
         let offers = Vec::from_iter(bootstrapping.others(cx.me()).map(|id| (id, bootstrapping.introduced[&id].offer)));
-        match complete(cx, payload, &offers) {
+        match complete(cx, payload, &offers, false) {
             Ok(None) => {}
             Ok(Some(payload)) => bootstrapping.take_entry(cx, payload.to_entry(), &payload),
             Err(reason) => self.on_refused(cx, cx.me(), reason),
@@ -414,9 +443,10 @@ impl Bootstrap {
                     }
                 })
             }
+            Self::Joining(joining) if !joining.may_ask(cx, from) => Ok(()),
             Self::Joining(joining) => BootstrapEntry::read(&entry).and_then(|payload| {
                 payload.check_join(&cx.server.me.cluster, cx.id()).and(check_ballot(cx, &payload, is_chosen))?;
-                if joining.entry.is_some() || adoption::admits(cx, payload.origin) {
+                if joining.entry.is_none() && adoption::admits(cx, payload.origin) && joining.renew_floor(cx, lineage) {
                     joining.take_entry(cx, entry, lineage);
                 }
                 Ok(())
@@ -450,7 +480,8 @@ impl Bootstrap {
 
     /// Requests the bootstrap entry from a peer if this server is joining the group.
     pub(crate) fn ask_to_join(&self, cx: &mut Context<'_>, peer: ServerId) {
-        if matches!(self, Self::Joining(Joining { entry: None, .. })) && !cx.common.life.is_stopped() {
+        let Self::Joining(joining @ Joining { entry: None, .. }) = self else { return };
+        if joining.may_ask(cx, peer) && !cx.common.life.is_stopped() {
             match cx.settings.name {
                 Some(_) => replacement::ask(cx, peer),
                 None => _ = cx.send(peer, &PeerMessage::BootstrapEntryRequest { digest: None }),
@@ -500,7 +531,7 @@ impl Bootstrap {
             tail: vec![bootstrap_entry.clone()],
         };
         let raft = Raft::new(cx.me(), cx.settings.raft_options(), restored, seed, cx.now);
-        let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), lineage, false);
+        let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), (lineage, cx.common.floor), false);
         cx.common.bootstrapped = Some(Box::new(bootstrapped));
         (*self, cx.common.left_out, cx.common.deletion_reports) = (Self::Done, None, Default::default());
 
@@ -518,7 +549,29 @@ impl Bootstrap {
 impl Joining {
     /// `named` is set if this server is an initial member of the group.
     pub(crate) fn new(contacts: Vec<String>, named: Option<NamedBootstrap>) -> Self {
-        Self { entry: None, refusal: None, contacts, named, holders: BTreeSet::new(), agreed: None }
+        Self { entry: None, refusal: None, contacts, named, holders: BTreeSet::new(), agreed: None, invitation: None }
+    }
+
+    /// Whether this server may obtain the group from a peer. If it has discarded the group, the peer must have invited
+    /// it.
+    fn may_ask(&self, cx: &Context<'_>, peer: ServerId) -> bool {
+        cx.common.floor.is_none() || self.invitation.is_some_and(|(leader, _)| leader == peer)
+    }
+
+    /// Raises the floor of a server that has discarded the group to that of its invitation. Returns false if the
+    /// invitation is for another lineage.
+    fn renew_floor(&self, cx: &mut Context<'_>, lineage: Lineage) -> bool {
+        let (group, Some(former)) = (cx.id(), cx.common.floor) else { return true };
+        let Some((_, invitation)) = self.invitation.filter(|(_, it)| it.lineage == lineage) else { return false };
+
+        // A group that was restored from an old backup may never reach the terms of the former lineage.
+        if former.lineage != lineage && cx.log.storage.hard_state(group).term > invitation.floor.term {
+            cx.log.storage.append(Record::HardState { group, state: HardState::default() });
+        }
+        let floor = Floor { lineage, position: invitation.floor.max(Floor::in_lineage(Some(former), lineage)) };
+        cx.common.floor = Some(floor);
+        cx.log.record_floor(group, floor);
+        true
     }
 
     /// This initial member's bootstrap state, unless it knows that the group exists.
@@ -531,7 +584,7 @@ impl Joining {
         let named = self.named().filter(|_| cx.server.takes_part() && !cx.common.life.is_stopped());
         let Some((named, payload)) = named.and_then(|named| Some((named, named.bootstrap_entry(cx)?))) else { return };
         let offers = named.offers(cx.peers);
-        let entry = match complete(cx, payload, &offers) {
+        let entry = match complete(cx, payload, &offers, named.has_cluster()) {
             Ok(None) => return,
             Ok(Some(payload)) => payload.to_entry(),
             Err(reason) => {
@@ -554,11 +607,13 @@ impl Joining {
 }
 
 /// Adds the origin to a new bootstrap entry, given the other members' `offers`, and checks that all of them can run the
-/// group. Returns `None` if the group has to wait for an operator to create the cluster.
+/// group. Returns `None` if the group has to wait for an operator to create the cluster. `has_cluster` means that another
+/// of its members already belongs to one.
 fn complete(
     cx: &mut Context<'_>,
     payload: BootstrapEntry,
     offers: &[(ServerId, Option<FirstState>)],
+    has_cluster: bool,
 ) -> Result<Option<BootstrapEntry>, String> {
     let payload = adoption::with_origin(cx, payload, offers)?;
     if payload.origin.is_none() {
@@ -567,7 +622,7 @@ fn complete(
     cx.check_first_members(payload.configuration())?;
 
     let addresses = payload.configuration().members.iter().map(|member| &*member.address);
-    let obstacle = cx.log.creation.obstacle(cx.now, addresses, payload.origin.is_some());
+    let obstacle = cx.log.creation.obstacle(cx.now, addresses, payload.origin.is_some() || has_cluster);
     Ok(obstacle.is_none().then_some(payload))
 }
 

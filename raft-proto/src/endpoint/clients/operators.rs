@@ -46,6 +46,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         OperatorRequest::CommitIndex { timeout } => (Request::CommitIndex, Some(timeout)),
         OperatorRequest::Stop { timeout } => (Request::Stop, Some(timeout)),
         OperatorRequest::Abandon { timeout } => (Request::Abandon, Some(timeout)),
+        OperatorRequest::Discard { is_accepted, timeout } => (Request::Discard { is_accepted }, Some(timeout)),
         OperatorRequest::Delete { timeout } => (Request::Delete, Some(timeout)),
         OperatorRequest::ChangeMembers { changes, timeout } => (Request::ChangeMembers { changes }, Some(timeout)),
         OperatorRequest::Upgrade { timeout } => (Request::Upgrade, Some(timeout)),
@@ -137,6 +138,7 @@ impl Endpoint {
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
             OperatorRequest::Inventory { from } => OperatorAnswer::Inventory(self.inventory(from)),
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
+            OperatorRequest::Discard { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupStopped),
             _ if self.is_deleted(group) => refused(NotApplied::Deleted),
             OperatorRequest::HoldSnapshot { through } => {
                 let held = self.enter(now, group).map(|(group, mut cx)| group.hold_snapshot(&mut cx, through));
@@ -150,12 +152,13 @@ impl Endpoint {
                 OperatorAnswer::Preparing { index: 0, bytes: 0 }
             }
             _ => match (self.group_status(group), request_to_group(request)) {
-                (None, _) => refused(not_started()),
+                (None, None) => refused(not_started()),
+                (None, Some((request, _))) if !matches!(request, Request::Discard { .. }) => refused(not_started()),
                 (Some(status), None) => OperatorAnswer::GroupStatus(Box::new(status)),
                 _ if self.clients.operations >= MAX_REQUESTS && caller.connection != LOCAL => {
                     refused(NotApplied::Overloaded)
                 }
-                (Some(_), Some((request, timeout))) => {
+                (_, Some((request, timeout))) => {
                     self.clients.operations += 1;
                     let request_id = self.clients.begin(Pending::Operation(caller));
                     return self.request(now, group, request_id, request, timeout.map(|timeout| now + timeout));

@@ -4,7 +4,7 @@ use super::Group;
 use crate::apply::Work;
 use crate::endpoint::bootstrap::abandon;
 use crate::endpoint::context::Context;
-use crate::endpoint::event::HostEvent;
+use crate::endpoint::event::{Effect, HostEvent};
 use crate::endpoint::life::StopCause;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::transport::PeerMessage;
@@ -26,6 +26,7 @@ impl Group {
         }
         self.snapshots.end(cx);
         cx.announce_to_all();
+        cx.effects.push(Effect::Placed { group: cx.id() });
     }
 
     /// Stops the group at the request of the application or an operator. A leader hands over leadership first.
@@ -63,6 +64,16 @@ impl Group {
         }
     }
 
+    /// Stops the group, whose data the caller then discards (`../lifecycle/discard.rs`).
+    pub(crate) fn stop_to_discard(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+        let (group, cause) = (cx.id(), StopCause::Discarded(cx.id()));
+        if cx.common.raft().is_some_and(|raft| raft.removed().is_none()) {
+            cx.host_event(HostEvent::GroupStopped { group, reason: cause.to_string() });
+        }
+        self.stop(cx, cause);
+        cx.common.life.await_unloading(request_id);
+    }
+
     /// Deletes the group once the deletion entry of `lineage` is committed (`../lifecycle/deletion.rs`).
     pub(crate) fn delete(&mut self, cx: &mut Context<'_>, lineage: Lineage) {
         let group = cx.id();
@@ -92,6 +103,7 @@ impl Group {
         rest.extend(cx.common.requests.take_waiting_reads());
         rest.extend(self.snapshots.take_waiting());
         self.membership.end(cx, unknown, not_applied);
+        self.forwarded_changes.end(cx, unknown);
         self.digests.end(cx, unknown);
         self.upgrade.end(cx, unknown);
         cx.refuse(rest, not_applied.clone());

@@ -30,14 +30,14 @@ const MESSAGE_BYTES: usize = 96 << 10;
 
 /// The pair of connections to and from a leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Route {
-    leader: ServerId,
+pub(super) struct Route {
+    pub(super) leader: ServerId,
     /// The leader's term.
     term: Term,
     /// This server's connection to the leader.
-    outgoing: ConnectionId,
+    pub(super) outgoing: ConnectionId,
     /// The leader's connection to this server, which carries the responses.
-    incoming: ConnectionId,
+    pub(super) incoming: ConnectionId,
 }
 
 /// Proposals that the leader was asked to append in one message.
@@ -93,7 +93,7 @@ pub(crate) fn reaches_leader(cx: &Context<'_>) -> bool {
 
 /// The route to this server's leader, if both connections are open. A removed server does not have a route, because its
 /// former leader no longer responds to it.
-fn route(cx: &Context<'_>) -> Option<Route> {
+pub(super) fn route(cx: &Context<'_>) -> Option<Route> {
     let bootstrapped = cx.common.active().filter(|bootstrapped| bootstrapped.raft.removed().is_none())?;
     let leader = bootstrapped.raft.leader().filter(|&leader| leader != cx.me())?;
     let identity = cx.common.identity_of(leader)?;
@@ -103,7 +103,7 @@ fn route(cx: &Context<'_>) -> Option<Route> {
 
 /// Allocates a request ID. The counter belongs to the server rather than the group, because the group may be restarted
 /// while a response is in flight.
-fn next_request(cx: &mut Context<'_>) -> ForwardId {
+pub(super) fn next_request(cx: &mut Context<'_>) -> ForwardId {
     cx.peers.forwards += 1;
     ForwardId { incarnation: cx.server.incarnation.number, number: cx.peers.forwards }
 }

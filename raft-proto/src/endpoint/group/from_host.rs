@@ -227,7 +227,12 @@ impl Group {
                 self.propose_in_order(cx, vec![(request_id, NewEntry::deletion())]);
             }
             Request::Snapshot => self.snapshots.take_for(cx, request_id),
-            Request::ChangeMembers { changes } => self.membership.change(cx, request_id, changes, abort_after),
+            Request::ChangeMembers { changes } => {
+                if let Some(changes) = self.forwarded_changes.forward(cx, request_id, changes, deadline) {
+                    self.membership.change(cx, request_id, changes, abort_after);
+                }
+            }
+            Request::Discard { .. } => unreachable!("the endpoint handles this request, for any group"),
             Request::Upgrade => self.upgrade.request(cx, request_id),
             Request::CancelChange => self.membership.cancel_change(cx, request_id),
             Request::TransferLeadership { to } => self.membership.transfer(cx, request_id, to, abort_after),

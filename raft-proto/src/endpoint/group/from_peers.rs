@@ -2,18 +2,18 @@
 
 use super::forwarding::Taken;
 use super::reads::PeerRead;
-use super::{Group, forwarding, snapshots};
+use super::{Group, forwarding, invitations, snapshots};
 use crate::endpoint::bootstrap::fixed::Introduction;
 use crate::endpoint::bootstrap::stages::Bootstrap;
 use crate::endpoint::bootstrap::{adoption, replacement};
 use crate::endpoint::budgets::is_overdue;
 use crate::endpoint::context::Context;
-use crate::endpoint::event::{ConnectionId, HostEvent};
+use crate::endpoint::event::{ConnectionId, HostEvent, Request};
 use crate::endpoint::event_throttle::Topic;
 use crate::endpoint::peers::validation::Follows;
-use crate::endpoint::requests::outcome::{Outcome, Unknown};
+use crate::endpoint::requests::outcome::{Outcome, RequestId, Unknown};
 use crate::raft::Raft;
-use crate::transport::PeerMessage;
+use crate::transport::{Occasion, PeerMessage};
 use crate::types::phrases::GROUP_NEEDS;
 use crate::types::{Entry, Message, Parts, ServerId, Term};
 
@@ -28,6 +28,7 @@ impl Group {
         // The other members may have introduced themselves before this connection was open.
         self.bootstrap.bootstrap_if_ready(cx);
         self.snapshots.on_peer_connected(cx.now, peer);
+        self.reminders.send_soon();
         cx.common.run(|raft| raft.peer_reconnected(cx.now, peer));
     }
 
@@ -59,8 +60,10 @@ impl Group {
                 if lineage.is_none() {
                     self.bootstrap.on_peer_is_empty(cx, from);
                 }
-                let is_counted = replacement::on_request(cx, &peer);
+                let is_counted = replacement::on_request(cx, &peer, lineage.is_none());
                 if is_counted && lineage.is_none() {
+                    // A server that has discarded the group needs a floor after its earlier removal.
+                    invitations::invite(cx, from, Occasion::Reminder);
                     Bootstrap::on_bootstrap_entry_request(cx, from, None);
                 }
             }
@@ -74,6 +77,8 @@ impl Group {
                 self.bootstrap.on_bootstrap_entry(cx, from, entry, lineage, is_chosen)
             }
             PeerMessage::BootstrapRefused { reason } => self.bootstrap.on_refused(cx, from, reason),
+            PeerMessage::InvitationReply(answer) => self.membership.on_invitation_reply(from, answer),
+            PeerMessage::Presence { presence, .. } => self.bootstrap.on_presence(cx, &peer, &presence),
             // A server that announces a lineage is a member, and may not know yet that this server wants to join.
             PeerMessage::Lineage(_) => self.bootstrap.ask_to_join(cx, from),
             _ => {}
@@ -166,6 +171,14 @@ impl Group {
                 if let Some(taken) = self.forwarding.on_reply(cx, connection, request, answer) {
                     self.forwarded(cx, taken);
                 }
+            }
+            PeerMessage::ForwardChange { request, changes, timeout } => {
+                let request_id = RequestId::of_peer(forwarding::next_request(cx).number);
+                cx.common.changes_of_peers.push((request_id, from, request));
+                self.request(cx, request_id, Request::ChangeMembers { changes }, Some(cx.now + timeout));
+            }
+            PeerMessage::ForwardChangeReply { request, outcome } => {
+                self.forwarded_changes.on_reply(cx, from, request, outcome);
             }
             PeerMessage::ReadIndex { request, term } => {
                 let read = PeerRead { from, connection, request };

@@ -2,15 +2,18 @@
 //!
 //! Raft decides which configuration changes are valid. This module adds a rule that Raft cannot enforce: a leader does
 //! not append anything about a new server until a handshake has identified the data directory at its address. The entry
-//! then permanently binds the server ID to that directory.
+//! then permanently binds the server ID to that directory. A server that returns to the group must also have accepted an
+//! invitation (`invitations.rs`).
 
 use std::time::Duration;
 
+use super::invitations::Invitations;
 use crate::endpoint::bootstrap::named::check_voters;
 use crate::endpoint::context::Context;
 use crate::endpoint::requests::outcome::{NotApplied, Outcome, RequestId, Unknown};
 use crate::endpoint::settings::MemberSpec;
 use crate::raft::{ChangeEnd, ChangeRefusal, Directories, TransferEnd};
+use crate::transport::InvitationAnswer;
 use crate::types::phrases::{CATCH_UP_TIMED_OUT, TRANSFER_TIMED_OUT};
 use crate::types::{Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
 
@@ -34,6 +37,7 @@ struct Waiting {
     /// Why a server being added does not support the group's versions, and how long to wait for it to announce
     /// otherwise.
     unfit: Option<(String, Time)>,
+    invitations: Invitations,
 }
 
 /// How long a change waits for a version announcement from a connected server that appears to be outdated.
@@ -120,7 +124,7 @@ fn check(changes: &[MemberChange]) -> Result<(), NotApplied> {
 impl Membership {
     /// The earliest deadline of a pending request.
     pub(crate) fn deadline(&self) -> Time {
-        let waiting = self.waiting.as_ref().map_or(Time::NEVER, Waiting::ends_at);
+        let waiting = self.waiting.as_ref().map_or(Time::NEVER, |it| it.ends_at().min(it.invitations.deadline()));
         waiting.min(self.transfer.map_or(Time::NEVER, |transfer| transfer.deadline))
     }
 
@@ -155,7 +159,8 @@ impl Membership {
             cx.peers.dial_soon(id);
         }
 
-        self.waiting = Some(Waiting { request_id, changes, deadline: now + abort_after, unfit: None });
+        let (deadline, invitations) = (now + abort_after, Invitations::default());
+        self.waiting = Some(Waiting { request_id, changes, deadline, unfit: None, invitations });
         self.begin_if_ready(cx);
     }
 
@@ -168,9 +173,13 @@ impl Membership {
     pub(crate) fn begin_if_ready(&mut self, cx: &mut Context<'_>) {
         let Some(change) = &mut self.waiting else { return };
         let directory = |id| cx.peers.peer(id).map(|peer| (id, peer.into()));
-        let directories: Option<Directories> = added(&change.changes).map(|(id, _)| directory(id)).collect();
+        let directories: Directories = added(&change.changes).filter_map(|(id, _)| directory(id)).collect();
         let until = change.unfit.take().map_or(cx.now + ANNOUNCEMENT_WAIT, |(_, until)| until);
-        let Some(directories) = directories else { return };
+        match change.invitations.advance(cx, &directories) {
+            Ok(true) if added(&change.changes).all(|(id, _)| directories.contains_key(&id)) => {}
+            Ok(_) => return,
+            Err(reason) => return self.refuse_waiting(cx, reason),
+        }
 
         let versions = cx.common.raft().map(|raft| raft.configuration().versions).unwrap_or_default();
         let mut unfit = None;
@@ -208,12 +217,19 @@ impl Membership {
 
     /// Fails the waiting change because the handshake with a server that it adds was rejected by either side.
     pub(crate) fn peer_refused(&mut self, cx: &mut Context<'_>, peer: ServerId, reason: &str) {
+        self.refuse_waiting(cx, format!("server {peer} cannot be added: {reason}"));
+    }
+
+    fn refuse_waiting(&mut self, cx: &mut Context<'_>, reason: String) {
         if let Some(change) = self.waiting.take() {
             cx.peers.choose_again();
-            cx.refuse(
-                [change.request_id],
-                NotApplied::InvalidState(format!("server {peer} cannot be added: {reason}")),
-            );
+            cx.refuse([change.request_id], NotApplied::InvalidState(reason));
+        }
+    }
+
+    pub(crate) fn on_invitation_reply(&mut self, from: ServerId, answer: InvitationAnswer) {
+        if let Some(change) = self.waiting.as_mut().filter(|change| added(&change.changes).any(|(id, _)| id == from)) {
+            change.invitations.on_answer(from, answer);
         }
     }
 
@@ -338,9 +354,10 @@ impl Membership {
             let reason = if !is_leader {
                 NotApplied::NotLeader { leader }
             } else if absent.is_empty() {
-                match change.unfit {
-                    Some((reason, _)) => NotApplied::InvalidState(reason),
-                    None => NotApplied::Aborted("the leader could not commit an entry in its term".into()),
+                match (change.unfit, change.invitations.obstacle()) {
+                    (Some((reason, _)), _) => NotApplied::InvalidState(reason),
+                    (None, Some(reason)) => NotApplied::Aborted(reason),
+                    (None, None) => NotApplied::Aborted("the leader could not commit an entry in its term".into()),
                 }
             } else {
                 NotApplied::Aborted(absent.join("; "))

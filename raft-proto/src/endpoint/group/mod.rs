@@ -14,6 +14,8 @@
 //! | `apply` | Delivers committed entries to the state machine |
 //! | `health` | Determines this member's health, using the measurements in `apply_speed` |
 //! | `membership` | Changes the membership and transfers leadership |
+//! | `forwarded_changes` | Forwards membership changes to the leader |
+//! | `invitations` | Asks other servers to run the group |
 //! | `digests` | Compares replicas, by default as far as `digest_cost` allows |
 //! | `confirmation` | Has a majority confirm the snapshot for a backup |
 //! | `elections` | Records why this server started an election |
@@ -36,10 +38,12 @@ mod digests;
 mod elections;
 mod end;
 mod evaluation;
+mod forwarded_changes;
 mod forwarding;
 mod from_host;
 mod from_peers;
 mod health;
+mod invitations;
 mod membership;
 mod proposals;
 mod quiescence;
@@ -57,9 +61,11 @@ use self::confirmation::Confirmation;
 use self::digests::Digests;
 use self::elections::Elections;
 use self::evaluation::{Appended, Evaluation};
+use self::forwarded_changes::ForwardedChanges;
 use self::forwarding::Forwarding;
 pub(super) use self::from_host::propose_in_session;
 use self::health::Health;
+use self::invitations::Reminders;
 use self::membership::Membership;
 use self::proposals::Proposals;
 use self::quiescence::Quiescence;
@@ -71,7 +77,7 @@ pub(crate) use self::upgrade::check_version;
 use self::wall_time::WallTimeWarnings;
 use super::bootstrap::stages::Bootstrap;
 use super::context::{Context, WARN_AFTER};
-use super::event::HostEvent;
+use super::event::{Effect, HostEvent};
 use super::event_throttle::Topic;
 use super::life::StopCause;
 use super::log::ReadPurpose;
@@ -122,6 +128,8 @@ pub(super) struct Group {
     apply: Apply,
     pub(super) health: Health,
     pub(super) membership: Membership,
+    forwarded_changes: ForwardedChanges,
+    reminders: Reminders,
     pub(super) digests: Digests,
     confirmation: Confirmation,
     pub(super) snapshots: Snapshots,
@@ -148,6 +156,11 @@ impl Group {
         Self { bootstrap, warn_at: now + WARN_AFTER, ask_at, ..Self::default() }
     }
 
+    /// Whether a request is waiting for the leader's response, and is therefore affected by a lost connection.
+    pub(super) fn waits_for_leader(&self) -> bool {
+        !self.forwarding.is_idle() || !self.forwarded_changes.is_idle()
+    }
+
     /// The earliest deadline of Raft or any component.
     pub(super) fn deadline(&self, raft: &Raft) -> Time {
         let deadline = if self.apply.is_at_deletion {
@@ -159,7 +172,8 @@ impl Group {
         };
         let deadline = deadline.min(self.repair.deadline()).min(self.upgrade.deadline()).min(self.health.deadline());
         let digests = if self.evaluation.is_running() { Time::NEVER } else { self.digests.deadline() };
-        deadline.min(self.membership.deadline()).min(self.snapshots.deadline()).min(digests)
+        let changes = self.membership.deadline().min(self.forwarded_changes.deadline());
+        deadline.min(changes).min(self.snapshots.deadline()).min(digests)
     }
 
     // ---- the end of an iteration, in three steps ----
@@ -251,6 +265,10 @@ impl Group {
         self.give_up_outdated_queue(cx);
         Reads::end_without_leader(cx);
         self.membership.resolve(cx);
+        if !self.forwarded_changes.is_idle() {
+            self.forwarded_changes.resolve(cx);
+        }
+        self.reminders.advance(cx);
         self.upgrade.resolve(cx);
         if !self.forwarding.is_idle() {
             self.forwarding.advance(cx);
@@ -516,6 +534,9 @@ impl Group {
 
         if let Some(index) = current.removed.filter(|_| before.removed.is_none()) {
             cx.host_event(HostEvent::Removed { group, index });
+        }
+        if before.removed.is_some() != current.removed.is_some() {
+            cx.effects.push(Effect::Placed { group });
         }
         if before.snapshot < current.snapshot {
             cx.host_event(HostEvent::Snapshot { group, revision: current.snapshot });

@@ -21,6 +21,7 @@
 use crate::endpoint::Endpoint;
 use crate::endpoint::bootstrap::stages::Bootstrap;
 use crate::endpoint::context::Context;
+use crate::endpoint::event::Effect;
 use crate::endpoint::group::Group;
 use crate::endpoint::multi::groups::Slot;
 use crate::stored::StoredGroup;
@@ -137,6 +138,7 @@ impl Endpoint {
         } else if self.stored.get(id).is_some_and(|group| group.lineage() == Some(lineage) && has_member(group, peer)) {
             self.stored.0.remove(&id);
             self.shared.log.delete(id, lineage);
+            self.shared.effects.push(Effect::Placed { group: id });
             self.shared.peers.disown_to_all(id, &PeerMessage::Deleted(lineage), &mut self.shared.effects);
         }
     }

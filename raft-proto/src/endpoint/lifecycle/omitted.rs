@@ -56,8 +56,12 @@ impl Endpoint {
 
     fn needs_mark(&self, id: GroupId) -> bool {
         let log = &self.shared.log;
-        let is_known = log.omitted.contains(id) || log.storage.last_index(id) > 0 || self.is_deleted(id);
-        !is_known && id != GroupId(0) && log.omitted.count() < MAX_MARKS
+        let is_known = log.omitted.contains(id) || log.storage.last_index(id) > 0;
+        !is_known
+            && !self.is_deleted(id)
+            && !self.is_discarded(id)
+            && id != GroupId(0)
+            && log.omitted.count() < MAX_MARKS
     }
 
     fn mark_omitted(&mut self, now: Time, from: ServerId, id: GroupId) {

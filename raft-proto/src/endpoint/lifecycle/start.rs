@@ -3,7 +3,7 @@
 use crate::endpoint::Endpoint;
 use crate::endpoint::bootstrap::adoption;
 use crate::endpoint::bootstrap::fixed::Bootstrapping;
-use crate::endpoint::bootstrap::named::{NamedBootstrap, check_voters};
+use crate::endpoint::bootstrap::named::{NamedBootstrap, check_names, check_voters};
 use crate::endpoint::bootstrap::stages::{Bootstrap, Joining};
 use crate::endpoint::context::{Bootstrapped, GroupState, Machine};
 use crate::endpoint::event::Abilities;
@@ -16,7 +16,7 @@ use crate::raft::{Raft, Restored};
 use crate::stored::{Decoded, Standing, StoredGroup, lineage_of};
 use crate::types::{
     Entry, FIRST_INDEX, FirstState, GroupId, GroupSettings, MemberRole, Position, QuorumRecovery, Reached, Revision,
-    SupportedVersions, Time, Version,
+    ServerName, SupportedVersions, Time, Version,
 };
 
 impl Endpoint {
@@ -32,14 +32,14 @@ impl Endpoint {
         self.stored.iter().filter(|group| group.log.snapshot.is_some()).map(|group| group.log.group).collect()
     }
 
-    /// Checks that the server, and the group's standing, allow the group to start in this mode.
-    fn check_standing(&self, id: GroupId, mode: &StartMode) -> Result<(), StartRefusal> {
+    /// Checks that the server, and the group's standing, allow the group to start.
+    pub(super) fn check_standing(&self, id: GroupId, only_joins: bool) -> Result<(), StartRefusal> {
         match self.standing(id) {
             _ if self.is_started(id) => Err(StartRefusal::AlreadyStarted(id)),
             Standing::Deleted => Err(StartRefusal::Deleted),
             _ if !self.shared.server.is_running() => Err(StartRefusal::ServerNotRunning),
             Standing::Startable => Ok(()),
-            Standing::Omitted if matches!(mode, StartMode::Join { .. }) => Ok(()),
+            Standing::Omitted if only_joins => Ok(()),
             Standing::Omitted => self.shared.log.check_not_omitted(&self.shared.settings, id),
             Standing::Copy => Err(StartRefusal::Copy(id)),
             Standing::Superseded => Err(StartRefusal::Superseded(id)),
@@ -58,7 +58,11 @@ impl Endpoint {
         (applied, abilities): (Revision, Abilities),
     ) -> Result<(), StartRefusal> {
         abilities.versions.check().map_err(StartRefusal::Invalid)?;
-        self.check_standing(id, &mode)?;
+        let is_invited = self.placements.is_invited(id);
+        self.check_standing(id, is_invited || matches!(mode, StartMode::Join { .. }))?;
+        if self.shared.log.storage.is_discarding(id) {
+            return Err(StartRefusal::Invalid(format!("group {id} is being discarded: start it again afterward")));
+        }
 
         let me = &self.shared.server.me;
         let stored = match self.stored.get(id) {
@@ -68,13 +72,16 @@ impl Endpoint {
             None => None,
         };
         let (mode, request) = adoption::split(mode);
+        let is_discarded = self.is_discarded(id);
+        let request = request.filter(|_| !is_discarded);
         let checked = adoption::check_start(stored.map(|(group, it)| (group, &it.bootstrap)), me.id, request, applied);
         let (applied, offer) = checked.map_err(StartRefusal::ForeignState)?;
         let bootstrapping = match &mode {
             StartMode::Bootstrap { members, .. } if self.shared.settings.name.is_some() => {
-                if !members.is_empty() {
+                if members.iter().any(|member| member.name.is_none()) {
                     return Err(StartRefusal::Invalid(
-                        "a server with `id` = auto does not accept a list of member IDs: set `initial_members` instead"
+                        "a server with `id` = auto does not accept a list of member IDs: list names from \
+                         `initial_members`, or none for all of them"
                             .into(),
                     ));
                 }
@@ -87,7 +94,7 @@ impl Endpoint {
             _ => None,
         };
 
-        match (stored, bootstrapping, mode) {
+        let started = match (stored, bootstrapping, mode) {
             (Some((group, decoded)), bootstrapping, _) => {
                 check_restart(group, decoded, bootstrapping.as_ref(), applied)?;
                 check_program(group, decoded, self.shared.settings.program(abilities), applied)?;
@@ -97,6 +104,10 @@ impl Endpoint {
                 self.continue_group(now, group, applied, (abilities, offer));
                 Ok(())
             }
+            (None, _, _) if applied > 0 && is_discarded => Err(StartRefusal::ForeignState(format!(
+                "the application has applied command {applied} of group {id}, but this server has discarded its copy \
+                 of that group: remove the application-managed state too"
+            ))),
             (None, _, _) if applied > 0 => {
                 let why = self
                     .bootstraps_no_group
@@ -112,6 +123,11 @@ impl Endpoint {
                      directory{why}"
                 )))
             }
+            // The leader that invites this server dials it.
+            (None, bootstrapping, _) if is_discarded || is_invited && bootstrapping.is_none() && offer.is_none() => {
+                self.begin_joining(now, (id, abilities, None), Vec::new(), None);
+                Ok(())
+            }
             (None, Some(bootstrapping), _) => {
                 bootstrapping.check_new(&self.shared.settings)?;
                 self.begin_bootstrapping(now, (id, abilities, offer), bootstrapping);
@@ -120,16 +136,18 @@ impl Endpoint {
             (None, None, StartMode::Join { contacts }) => {
                 check_contacts(&contacts).map(|()| self.begin_joining(now, (id, abilities, offer), contacts, None))
             }
-            (None, None, StartMode::Bootstrap { settings, .. }) => {
-                self.begin_named_bootstrap(now, (id, abilities, offer), settings)
+            (None, None, StartMode::Bootstrap { members, settings }) => {
+                let names = Vec::from_iter(members.iter().filter_map(|member| member.name));
+                self.begin_named_bootstrap(now, (id, abilities, offer), settings, &names)
             }
             (None, None, _) if self.shared.settings.name.is_some() => {
-                self.begin_named_bootstrap(now, (id, abilities, offer), GroupSettings::default())
+                self.begin_named_bootstrap(now, (id, abilities, offer), GroupSettings::default(), &[])
             }
             (None, None, _) => Err(StartRefusal::Invalid(
                 "the group is not in the data directory: specify its members to bootstrap it, or join it".into(),
             )),
-        }
+        };
+        started.inspect(|()| self.placements.note_start(id))
     }
 
     /// Starts bootstrapping a new group.
@@ -159,12 +177,13 @@ impl Endpoint {
     }
 
     /// Starts a group that this named server does not have. The server requests the group from the initial members, and
-    /// bootstraps it with them if it does not exist.
+    /// bootstraps it on those in `names` if it does not exist.
     fn begin_named_bootstrap(
         &mut self,
         now: Time,
         (id, abilities, offer): (GroupId, Abilities, Option<FirstState>),
         group: GroupSettings,
+        names: &[ServerName],
     ) -> Result<(), StartRefusal> {
         let settings = &self.shared.settings;
         if settings.name.is_none() || settings.initial_members.is_empty() {
@@ -173,8 +192,9 @@ impl Endpoint {
             ));
         }
         settings.check_new_group(&group).map_err(StartRefusal::Invalid)?;
+        check_names(settings, names).map_err(StartRefusal::Invalid)?;
 
-        let (contacts, named) = (settings.other_initial_addresses(), self.named_bootstrap(id, group));
+        let (contacts, named) = (settings.other_initial_addresses(), self.named_bootstrap(id, group, names));
         if named.is_none() {
             check_contacts(&contacts)?;
         }
@@ -183,10 +203,15 @@ impl Endpoint {
     }
 
     /// Creates this server's bootstrap state for a group, if it is an initial member that is allowed to bootstrap.
-    pub(super) fn named_bootstrap(&self, id: GroupId, group: GroupSettings) -> Option<NamedBootstrap> {
+    pub(super) fn named_bootstrap(
+        &self,
+        id: GroupId,
+        group: GroupSettings,
+        names: &[ServerName],
+    ) -> Option<NamedBootstrap> {
         let (cluster, settings) = (&self.shared.server.me.cluster, &self.shared.settings);
-        let name = settings.name.filter(|_| self.bootstraps_no_group.is_none())?;
-        NamedBootstrap::new((cluster, id), name, settings.initial_members.clone(), group)
+        let name = settings.name.filter(|_| self.bootstraps_no_group.is_none() && !self.is_discarded(id))?;
+        NamedBootstrap::new((cluster, id), name, (settings.initial_members.clone(), names), group)
     }
 
     /// Starts joining a group that is running elsewhere.
@@ -199,7 +224,7 @@ impl Endpoint {
     ) {
         let joining = Joining::new(contacts.clone(), named);
         self.groups.insert(
-            GroupState { offer, ..GroupState::new(id, abilities, None) },
+            GroupState { offer, floor: self.shared.log.storage.floor(id), ..GroupState::new(id, abilities, None) },
             Group::new(now, Bootstrap::Joining(joining)),
         );
         for address in contacts {
@@ -249,9 +274,10 @@ impl Endpoint {
 
         let recovery = recoveries.iter().rfind(|(entry, _)| lineage_of(entry) == lineage);
         let are_holders_gone = recovery.is_some_and(|(_, recovery)| recovery.options.are_holders_gone);
-        let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), lineage, are_holders_gone);
+        let floor = self.shared.log.storage.floor(id);
+        let bootstrapped = Bootstrapped::new(raft, (bootstrap_entry, &payload), (lineage, floor), are_holders_gone);
 
-        let mut common = GroupState { offer, ..GroupState::new(id, abilities, Some(bootstrapped)) };
+        let mut common = GroupState { offer, floor, ..GroupState::new(id, abilities, Some(bootstrapped)) };
         common.machine =
             Machine { applied: Reached { index: 0, revision: applied }, included: applied, ..common.machine };
         common.machine.diverged_at = self.shared.log.storage.divergence(id).map(|at| at.index);

@@ -15,13 +15,14 @@
 
 use super::stored_groups::StoredGroups;
 use crate::endpoint::Endpoint;
+use crate::endpoint::event::Effect;
 use crate::endpoint::life::StopCause;
 use crate::endpoint::multi::groups::Slot;
 use crate::endpoint::start_refusal::StartRefusal;
 use crate::storage::Record;
 use crate::stored::{Standing, StoredGroup};
 use crate::transport::RecoveredLineage;
-use crate::types::{GroupId, Lineage, Mark, Member, Revision, ServerId, Subject, TERMS_PER_AGE, Term, Time};
+use crate::types::{Floor, GroupId, Lineage, Mark, Member, Revision, ServerId, Subject, TERMS_PER_AGE, Term, Time};
 
 /// Returns the lineages in a data directory that began with a recovery or a restore, and have been started.
 pub(crate) fn recovered_lineages(groups: &StoredGroups) -> Vec<RecoveredLineage> {
@@ -90,24 +91,30 @@ impl Endpoint {
         }
     }
 
-    /// Describes a group that could still serve requests, now or after it is started.
+    /// Describes a group that could still serve requests, now or after it is started. One that is below its floor is
+    /// replaying old configurations, and cannot.
     fn local_copy(&self, id: GroupId) -> Option<LocalCopy> {
         if let Some(Slot { common, .. }) = self.groups.get(id) {
             let group =
                 common.bootstrapped.as_ref().filter(|_| !common.life.is_unloading() && !common.life.is_superseded())?;
+            if group.raft.is_below_floor() {
+                return None;
+            }
             let members = group.raft.configuration().members.clone();
             let (last_term, last_revision) = (group.raft.last().term, group.raft.last_revision());
             return Some(LocalCopy { lineage: group.lineage, last_term, last_revision, members });
         }
 
         let group = self.stored.get(id).filter(|group| group.standing() != Standing::NeedsReopen)?;
-        let (last_term, last_revision) = (group.log.last.term, group.log.last_revision);
-        Some(LocalCopy { lineage: group.lineage()?, last_term, last_revision, members: group.members().to_vec() })
+        let (lineage, last_term, last_revision) = (group.lineage()?, group.log.last.term, group.log.last_revision);
+        let is_below_floor = group.log.last < Floor::in_lineage(self.shared.log.storage.floor(id), lineage);
+        (!is_below_floor).then(|| LocalCopy { lineage, last_term, last_revision, members: group.members().to_vec() })
     }
 
     fn supersede(&mut self, now: Time, id: GroupId, reason: String) {
         if let Some(stored) = self.stored.0.get_mut(&id) {
             stored.supersede();
+            self.shared.effects.push(Effect::Placed { group: id });
         }
         self.with_group(now, id, |group, cx| group.stop(cx, StopCause::Superseded(reason)));
         self.shared.log.storage.append(Record::mark(id, Mark::Superseded));

@@ -38,11 +38,7 @@ impl Endpoint {
         };
         Some(match group.life.cause() {
             Some(reason) => format!("group {} has stopped on it: {reason}", group.id),
-            None => format!(
-                "it was removed from group {} or replaced. To use it again, give it an empty directory and a new ID, \
-                 and add it",
-                group.id
-            ),
+            None => format!("it was removed from group {} or replaced. To use it again, add it", group.id),
         })
     }
 
@@ -50,12 +46,6 @@ impl Endpoint {
     pub(crate) fn start_witness(&mut self, now: Time) {
         for message in std::mem::take(&mut self.warnings) {
             self.shared.warn(message);
-        }
-
-        // A witness that has lost its directory must contact the members itself, because they dial only its
-        // predecessor.
-        for address in self.shared.settings.other_initial_addresses() {
-            self.shared.peers.know_contact(address, self.shared.random.u64(..));
         }
 
         for id in Vec::from_iter(self.stored.ids_from(GroupId(0))) {
@@ -71,8 +61,9 @@ impl Endpoint {
         if !self.shared.settings.is_witness || self.groups.joining() >= MAX_JOINING_GROUPS {
             return;
         }
-        if self.stored.get(id).is_none() && !self.is_started(id) && !self.is_deleted(id) {
-            let named = self.named_bootstrap(id, GroupSettings::default());
+        let is_gone = self.is_deleted(id) || self.shared.log.storage.is_discarding(id);
+        if self.stored.get(id).is_none() && !self.is_started(id) && !is_gone {
+            let named = self.named_bootstrap(id, GroupSettings::default(), &[]);
             self.begin_joining(
                 now,
                 (id, Default::default(), None),

@@ -53,7 +53,9 @@ impl Wants {
             (Bootstrap::Joining(_), _) => wants.is_joining = true,
             (_, Some(bootstrapped)) => {
                 wants.configuration = Some(bootstrapped.raft.configuration().clone());
-                wants.is_joining = slot.group.asks_for_place;
+                // The leader looks for the servers whose names are vacant (`group/invitations.rs`).
+                let has_vacant_name = || bootstrapped.raft.configuration().vacancies.iter().any(|it| it.name.is_some());
+                wants.is_joining = slot.group.asks_for_place || bootstrapped.raft.is_leader() && has_vacant_name();
             }
             _ => {}
         }

@@ -34,6 +34,13 @@ impl Peers {
         identity.is_none_or(|identity| identity == peer.identity) && connection.send(group, lineage, message)
     }
 
+    /// Sends a message that does not depend on the group's format or lineage, unless the peer is too old to know it.
+    pub(crate) fn send_if_supported(&mut self, group: GroupId, to: ServerId, message: &PeerMessage) {
+        if self.peer(to).is_some_and(|peer| peer.format >= message.first_format()) {
+            self.send(group, None, (to, None), message);
+        }
+    }
+
     /// Sends a group message on a specific connection.
     pub(crate) fn send_on(
         &mut self,

@@ -70,9 +70,9 @@ pub(crate) enum GroupViolation {
 }
 
 /// Returns whether a group accepts this message from this peer. Responses are accepted only from members. Requests are
-/// accepted from any server that has not been removed by a committed configuration, because this server may be lagging
-/// and unaware of the newest members. A removed server may still request votes or a repair, and the response informs it
-/// of its removal.
+/// accepted from other servers too, because this server may be lagging and unaware of the newest members. That includes
+/// a removed server, which may have been added again, but only while there is no other leader. A removed server may
+/// always request votes or a repair, and the response informs it of its removal.
 pub(crate) fn is_sender_allowed(raft: &Raft, peer: &Peer, message: &PeerMessage) -> bool {
     let named = raft.identity_of(peer.id);
     let may_be_member = named.is_none_or(|identity| identity == peer.identity);
@@ -96,7 +96,7 @@ pub(crate) fn is_sender_allowed(raft: &Raft, peer: &Peer, message: &PeerMessage)
         )
         | PeerMessage::SnapshotStart { .. }
         | PeerMessage::SnapshotChunk { .. } => {
-            may_be_member && (raft.leader() == Some(peer.id) || !raft.has_removed(peer.id))
+            may_be_member && (raft.leader().is_none_or(|leader| leader == peer.id) || !raft.has_removed(peer.id))
         }
         _ => named == Some(peer.identity),
     }
@@ -403,7 +403,7 @@ pub(crate) enum Follows {
 fn is_far(raft: &Raft, reached_by_quorum: Term, term: Term) -> bool {
     let own = raft.hard_state().term;
     let known = if raft.configuration().is_voter(raft.id()) {
-        raft.term_at(raft.commit_index()).unwrap_or_default().max(reached_by_quorum)
+        raft.term_at(raft.commit_index()).unwrap_or_default().max(raft.floor().term).max(reached_by_quorum)
     } else if own == 0 {
         return false;
     } else {

@@ -133,6 +133,7 @@ impl Cluster {
             name: None,
             address: None,
             metadata: None,
+            groups: None,
             options: Default::default(),
             clock: WallTime(1),
         };

@@ -408,6 +408,7 @@ impl Cluster {
                 None => result.expect("the group starts"),
             },
             Effect::Ended { group, .. } => drop(server.executors.remove(&group)),
+            Effect::Placed { .. } => {}
             Effect::HostEvent(host_event) => server.host_events.push(host_event),
             Effect::Operated { call, answer } => _ = server.operated.insert(call, *answer),
             other => panic!("unexpected effect: {other:?}"),

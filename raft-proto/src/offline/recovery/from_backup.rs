@@ -38,6 +38,8 @@ pub struct RestoreRequest {
     /// The server's metadata. If `None`, it is taken from the matching member in the backup, but only if the address is
     /// unchanged, because many applications store an address in the metadata.
     pub metadata: Option<Vec<u8>>,
+    /// The groups to restore, or `None` for all. The others are treated as if the backup had omitted them.
+    pub groups: Option<Vec<GroupId>>,
     /// Additional options from the operator.
     pub options: RecoveryOptions,
     /// The time of day.
@@ -87,6 +89,8 @@ pub struct Restore<'a> {
     /// The group whose snapshot is being stored, and the recovery that follows the snapshot. Nothing is appended for
     /// the group until then, because the backup may abandon the snapshot.
     storing: Option<(GroupId, Plan)>,
+    /// Whether the parts of the current group are being skipped.
+    is_skipping: bool,
     groups: Vec<RestoredGroup>,
 }
 
@@ -124,7 +128,7 @@ impl<'a> Restore<'a> {
 
         let mut writer = Writer::new(storage);
         writer.begin(disk)?;
-        Ok(Self { request, writer, opened, disk, storing: None, groups: Vec::new() })
+        Ok(Self { request, writer, opened, disk, storing: None, is_skipping: false, groups: Vec::new() })
     }
 
     /// Stores the next part of the backup.
@@ -132,6 +136,13 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// Fails if the request does not match the group or a disk operation fails.
     pub fn push(&mut self, part: BackupPart) -> Result<(), RestoreRefusal> {
+        if let BackupPart::Begin(file, _) = &part {
+            self.is_skipping = self.request.groups.as_ref().is_some_and(|groups| !groups.contains(&file.group));
+        }
+        if self.is_skipping {
+            return Ok(());
+        }
+
         let storage = &mut self.writer.storage;
         match (part, &self.storing) {
             (BackupPart::Begin(file, head), _) => self.begin(file, *head).map_err(RestoreRefusal::Invalid)?,
@@ -151,9 +162,17 @@ impl<'a> Restore<'a> {
     /// entire directory is durable.
     ///
     /// # Errors
-    /// Fails if a disk operation fails.
+    /// Fails if the backup does not contain a selected group, or a disk operation fails.
     pub fn finish(mut self, backup: &BackupReport) -> Result<Vec<RestoredGroup>, RestoreRefusal> {
-        let omitted = backup.omitted.iter().map(|&group| Record::mark(group, Mark::Omitted));
+        let is_restored = |id: &GroupId| self.groups.iter().any(|restored| restored.group == *id);
+        if let Some(group) = self.request.groups.iter().flatten().find(|id| !is_restored(id)) {
+            return Err(RestoreRefusal::Invalid(format!(
+                "the backup does not contain group {group}: `raftctl verify` lists its groups"
+            )));
+        }
+
+        let skipped = Vec::from_iter(backup.groups.iter().map(|it| it.group).filter(|id| !is_restored(id)));
+        let omitted = backup.omitted.iter().chain(&skipped).map(|&group| Record::mark(group, Mark::Omitted));
         let deleted = backup.deleted.iter().map(|&(group, lineage)| Record::Tombstone { group, lineage });
         let mut last = RecordNumber(0);
         for record in omitted.chain(deleted) {

@@ -323,7 +323,7 @@ fn invalid_changes_are_rejected() {
     };
     assert!(refusal(&[add(3, MemberRole::Voter)]).contains("already a member"));
     assert!(refusal(&[add(10, MemberRole::Voter), add(10, MemberRole::Learner)]).contains("already a member"));
-    assert!(refusal(&[remove(3), add(3, MemberRole::Voter)]).contains("cannot be reused"));
+    assert!(refusal(&[remove(3), add(3, MemberRole::Voter)]).contains("in the same change"));
     assert!(refusal(&[add(30, MemberRole::Voter)]).contains("handshake"));
     assert!(refusal(&[remove(4)]).contains("not a member"));
     assert!(refusal(&[remove(1), remove(2), remove(3)]).contains("no voter"));
@@ -358,14 +358,14 @@ fn unusable_session_settings_are_rejected() {
 }
 
 #[test]
-fn an_id_is_never_reused() {
+fn a_removed_server_cannot_return_in_format_2() {
     let mut cluster = led_by_1(3);
     cluster.add_learner(10);
     cluster.pass(100);
     cluster.change(1, &[remove(10)]).expect("a valid change");
     cluster.pass(100);
     let again = cluster.change(1, &[add(10, MemberRole::Learner)]);
-    assert!(matches!(again, Err(ChangeRefusal::Invalid(reason)) if reason.contains("cannot be reused")));
+    assert!(matches!(again, Err(ChangeRefusal::Invalid(reason)) if reason.contains("raftctl upgrade")));
 }
 
 #[test]

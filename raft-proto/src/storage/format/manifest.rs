@@ -1,6 +1,8 @@
 //! The manifest records which server owns the directory, whether the directory is rejected, which segments are live,
 //! and which groups are deleted. It is always replaced as a whole.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +14,7 @@ use crate::codec;
 use crate::storage::error::{corrupt, undecodable};
 use crate::storage::{DirectoryKey, StorageError};
 use crate::types::phrases::NEEDS_RELEASE;
-use crate::types::{Ballot, ClusterId, DiskStep, FileName, Format, GroupId, Identity, ServerId, received};
+use crate::types::{Ballot, ClusterId, DiskStep, FileName, Format, GroupId, Identity, ServerId, ServerName, received};
 
 pub(crate) const MAGIC: [u8; 8] = *b"raftmani";
 
@@ -41,6 +43,10 @@ pub(crate) struct Manifest {
     pub(crate) segments: Vec<LiveSegment>,
     /// The deleted groups. The file may omit tombstones whose records are still in live segments.
     pub(crate) tombstones: Tombstones,
+    /// Like `promised`, for the other initial members, which coordinate the groups that are placed on some of them. It
+    /// is encoded after the other fields, and omitted if it is empty. Requires format 3.
+    #[serde(skip)]
+    pub(crate) other_promises: BTreeMap<ServerName, Ballot>,
 }
 
 fn too_new(format: u32, release: &str) -> StorageError {
@@ -99,7 +105,11 @@ impl Manifest {
 
     /// Encodes the manifest file.
     pub(crate) fn encode(&self) -> Bytes {
-        with_file_header(MAGIC, self.format.0.into(), &codec::encode(self))
+        let mut body = codec::encode(self);
+        if !self.other_promises.is_empty() {
+            codec::encode_into(&self.other_promises, &mut body);
+        }
+        with_file_header(MAGIC, self.format.0.into(), &body)
     }
 
     /// Decodes a manifest file.
@@ -127,8 +137,9 @@ impl Manifest {
             return Err(damaged("the manifest's length does not match its header"));
         }
 
-        match codec::decode_own(body) {
-            Ok(manifest) => Ok(Self { format, ..manifest }),
+        let without_promises = codec::decode_own(body).map(|manifest| (manifest, BTreeMap::new()));
+        match without_promises.or_else(|error| codec::decode_own(body).or(Err(error))) {
+            Ok((manifest, other_promises)) => Ok(Self { format, other_promises, ..manifest }),
             Err(_) if format > Format::NEWEST => Err(newer()),
             Err(error) => Err(undecodable(&manifest_name(), 0, error)),
         }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{
-    Entry, EntryKind, GroupId, HardState, Identity, Incarnation, Index, Lineage, LogTime, Mark, Revision, SnapshotMeta,
-    Term,
+    Entry, EntryKind, Floor, GroupId, HardState, Identity, Incarnation, Index, Lineage, LogTime, Mark, Revision,
+    SnapshotMeta, Term,
 };
 
 /// The sequence number of an appended record within this incarnation, starting at 1. Each entry counts as one record.
@@ -80,8 +80,8 @@ pub enum Record {
         /// Its lineage.
         lineage: Lineage,
     },
-    /// Deletes all of a group's data except its term and vote. No further records may be appended for the group until
-    /// this one is durable.
+    /// Deletes all of a group's data except its term, vote and floor. No further records may be appended for the group
+    /// until this one is durable.
     Abandon {
         /// The group.
         group: GroupId,
@@ -97,6 +97,20 @@ pub enum Record {
         group: GroupId,
         /// The last index of that snapshot.
         index: Index,
+    },
+    /// Replaces the group's floor.
+    Floor {
+        /// The group.
+        group: GroupId,
+        /// The new floor.
+        floor: Floor,
+    },
+    /// Combines [`Record::Floor`] and [`Record::Abandon`] in one atomic record.
+    Discard {
+        /// The group.
+        group: GroupId,
+        /// The new floor.
+        floor: Floor,
     },
 }
 
@@ -125,6 +139,10 @@ pub(crate) enum Control {
     Rewind { group: GroupId },
     /// The group's history starts over at the following snapshot mark, which has this index.
     RestartHistory { group: GroupId, index: Index },
+    /// The group's floor. Requires format 3.
+    Floor { group: GroupId, floor: Floor },
+    /// The server has discarded its copy of the group. Requires format 3.
+    Discard { group: GroupId, floor: Floor },
 }
 
 /// An entry as stored in a control record, checkpoint or snapshot header.

@@ -14,7 +14,7 @@ use super::record::{Control, StoredEntry};
 use crate::codec;
 use crate::payload::read_recovery;
 use crate::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, GroupId, HardState, Identity, Incarnation, Index, Lineage,
+    Configuration, Entry, EntryKind, FIRST_INDEX, Floor, GroupId, HardState, Identity, Incarnation, Index, Lineage,
     SnapshotMeta, Term,
 };
 
@@ -53,6 +53,9 @@ pub(crate) struct GroupState {
     /// The longest lease of any configuration that was ever in the log, truncated or not, in nanoseconds. A promise
     /// under that lease may still bind the server when it starts.
     pub(crate) max_lease: u64,
+    /// Set if the server has left the group before. It is encoded after the other fields, and omitted if it is not set.
+    #[serde(skip)]
+    pub(crate) floor: Option<Floor>,
 }
 
 /// The effect of a control record on its group's log. The entry locations ([`crate::storage::read::locations`]) must be
@@ -108,9 +111,14 @@ impl State {
                 self.groups.remove(group);
                 return Ok(LogChange::Deleted { group: *group, lineage: Some(*lineage) });
             }
+            Control::Floor { group, floor } => self.group(*group).floor = Some(*floor),
+            Control::Discard { group, floor } => {
+                self.group(*group).floor = Some(*floor);
+                return self.apply(&Control::Abandon { group: *group });
+            }
             Control::Abandon { group } => {
                 let state = self.group(*group);
-                *state = GroupState { hard_state: state.hard_state, ..GroupState::default() };
+                *state = GroupState { hard_state: state.hard_state, floor: state.floor, ..GroupState::default() };
                 return Ok(LogChange::Deleted { group: *group, lineage: None });
             }
             Control::Rewind { group } => {
@@ -146,7 +154,10 @@ impl State {
 
     /// The frames of a checkpoint: the state of the server, then that of each group.
     pub(crate) fn frames(&self) -> Vec<Vec<u8>> {
-        let groups = self.groups.iter().map(|(group, state)| codec::encode(&(*group, state)));
+        let groups = self.groups.iter().map(|(group, state)| match state.floor {
+            Some(floor) => codec::encode(&(*group, state, floor)),
+            None => codec::encode(&(*group, state)),
+        });
         std::iter::once(codec::encode(&self.server)).chain(groups).collect()
     }
 
@@ -157,8 +168,11 @@ impl State {
     pub(crate) fn from_frames<'a>(mut frames: impl Iterator<Item = &'a [u8]>) -> Result<Self, String> {
         let server = frames.next().ok_or("the checkpoint is empty")?;
         let server = codec::decode_own(server).map_err(|error| error.to_string())?;
-        let groups =
-            frames.map(|frame| codec::decode_own::<(GroupId, GroupState)>(frame).map_err(|error| error.to_string()));
+        let with_floor = |frame, error: codec::CodecError| match codec::decode_own(frame) {
+            Ok((group, state, floor)) => Ok((group, GroupState { floor: Some(floor), ..state })),
+            Err(_) => Err(error.to_string()),
+        };
+        let groups = frames.map(|frame| codec::decode_own(frame).or_else(|error| with_floor(frame, error)));
         Ok(Self { server, groups: groups.collect::<Result<_, _>>()? })
     }
 }

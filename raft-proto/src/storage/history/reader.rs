@@ -303,7 +303,9 @@ impl GroupHistory {
             // The old entries stay until the recovery entry replaces them, so that an interrupted rewind can be
             // repeated.
             Control::Rewind { group } if group == self.group => self.outline = LogOutline::default(),
-            Control::Tombstone { group, .. } | Control::Abandon { group } if group == self.group => {
+            Control::Tombstone { group, .. } | Control::Abandon { group } | Control::Discard { group, .. }
+                if group == self.group =>
+            {
                 self.outline = LogOutline::default();
                 self.truncate(FIRST_INDEX);
             }

@@ -158,6 +158,7 @@ impl Storage {
                     accepted: 0,
                     recovered: Vec::new(),
                     promised: None,
+                    other_promises: Default::default(),
                     segments: Vec::new(),
                     tombstones: Default::default(),
                 };

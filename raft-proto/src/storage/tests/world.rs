@@ -181,6 +181,7 @@ impl World {
             }
             Record::PeerIncarnation { .. } => {}
             Record::Rewind { .. } | Record::RestartHistory { .. } => unreachable!("the history tests cover these"),
+            Record::Floor { .. } | Record::Discard { .. } => unreachable!("the rejoining tests cover these"),
         }
 
         self.history.push(model);

@@ -3,7 +3,7 @@
 use crate::storage::format::record::{Control, StoredEntry};
 use crate::storage::read::locations::Location;
 use crate::storage::{Record, RecordNumber, Storage};
-use crate::types::{Entry, GroupId};
+use crate::types::{Entry, Format, GroupId};
 
 /// A record that has not been included in a write yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,6 +65,8 @@ impl Storage {
             Record::Tombstone { group, lineage } => Control::Tombstone { group, lineage },
             Record::Abandon { group } => Control::Abandon { group },
             Record::Rewind { group } => Control::Rewind { group },
+            Record::Floor { group, floor } => Control::Floor { group, floor },
+            Record::Discard { group, floor } => Control::Discard { group, floor },
             Record::RestartHistory { group, index } => {
                 self.restart_history(group, index);
                 Control::RestartHistory { group, index }
@@ -76,6 +78,9 @@ impl Storage {
     pub(in crate::storage) fn append_control(&mut self, control: Control) -> RecordNumber {
         self.last_record.0 += 1;
         let number = self.last_record;
+        if matches!(control, Control::Floor { .. } | Control::Discard { .. }) {
+            self.allow_format(Format::THIRD);
+        }
 
         let fits = match &control {
             Control::Truncate { group, from } => {
@@ -94,7 +99,7 @@ impl Storage {
                 self.deleting.insert(*group, Some(*lineage));
                 Ok(())
             }
-            Control::Abandon { group } => {
+            Control::Abandon { group } | Control::Discard { group, .. } => {
                 self.forget_reads(*group, 0);
                 self.deleting.insert(*group, None);
                 Ok(())

@@ -33,7 +33,7 @@ pub(crate) struct WriteInFlight {
     moved: Vec<Move>,
     /// The snapshot marks in it.
     marks: Vec<(GroupId, SnapshotKey)>,
-    /// The groups that it deletes or abandons.
+    /// The groups that it deletes, abandons or discards.
     deleted: Vec<GroupId>,
     is_done: bool,
 }
@@ -113,7 +113,8 @@ impl Storage {
         }
     }
 
-    /// Whether the end of the active segment is reserved for a snapshot mark or a tombstone, both of which free space.
+    /// Whether the end of the active segment is reserved for a snapshot mark or a record that removes a group, which
+    /// free space.
     ///
     /// The reservation is lifted if such a record is already pending, because the records before it must be written
     /// first. It is also lifted if a spare file occupies space, because removing the file makes room for a small
@@ -121,7 +122,9 @@ impl Storage {
     /// recovery does not keep the reservation, because it never takes a snapshot.
     pub(in crate::storage) fn keeps_capacity_for_mark(&self) -> bool {
         let is_mark = |record: &Pending| match record {
-            Pending::Control(control) => matches!(**control, Control::Snapshot { .. } | Control::Tombstone { .. }),
+            Pending::Control(control) => {
+                matches!(**control, Control::Snapshot { .. } | Control::Tombstone { .. } | Control::Discard { .. })
+            }
             Pending::Entry { .. } | Pending::Moved { .. } => false,
         };
         let is_server = self.is_ready && !self.writes_all_pending;

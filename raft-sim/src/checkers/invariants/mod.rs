@@ -565,7 +565,7 @@ impl Invariants {
                 (true, false) => earlier.voters().eq(later.voters()),
                 (true, true) => false,
             };
-            if !follows || earlier.removed.iter().any(|&id| later.member(id).is_some()) {
+            if !follows {
                 return broken(
                     "quorums of consecutive configurations overlap (§6)",
                     format!("server {server} has {later:?} at {index} after {earlier:?}"),

@@ -109,7 +109,7 @@ impl Cluster {
     }
 
     fn promised(&mut self, server: u64) -> Option<Ballot> {
-        self.endpoint(server).shared.log.storage.promised()
+        self.endpoint(server).shared.log.storage.promised(None)
     }
 
     pub(in crate::endpoint::tests) fn wait_reason(&mut self, server: u64) -> String {

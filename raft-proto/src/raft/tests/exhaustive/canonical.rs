@@ -224,6 +224,7 @@ impl Words<'_> {
             id,
             options, // Identical on all servers, except for `is_witness`.
             hard_state,
+            floor,
             log,
             durability,
             commit,
@@ -255,6 +256,7 @@ impl Words<'_> {
 
         self.put_id(Some(*id));
         self.put_hard_state(*hard_state);
+        self.put([floor.term, floor.index]);
         let last = log.last().index;
         self.put([last, *commit, *delivered, u64::from(refuses_votes), u64::from(options.is_witness), *compacted]);
         self.put((*compacted..=last).map(|index| log.term_at(index).expect("live")));
@@ -368,6 +370,7 @@ impl Words<'_> {
             state,
             matched,
             next,
+            added_at_request,
             matched_at_request,
             reset_at_request,
             heard_at,
@@ -389,6 +392,7 @@ impl Words<'_> {
         let age = server.moment().since(*heard_at).min(server.next_clock().since(server.clock));
         self.put([*matched, *next, *start_sent, u64::try_from(age.as_nanos()).expect("short"), u64::from(*fetching)]);
         let request = |number: u64| Counter::Request { term, follower: id, number };
+        self.put_slot(0, id, request(*added_at_request));
         self.put_slot(1, id, request(*matched_at_request));
         self.put_slot(2, id, request(*reset_at_request));
         self.put_slot(3, id, Counter::Round { term, round: *confirmed_round });

@@ -1,0 +1,87 @@
+//! Commands that change many groups at once: `--all-groups`, `drain` and `rebalance`, and also `discard-group`.
+//!
+//! Each command reads the current `layout`, computes a `plan` from it, and has `execution` carry that out. Nothing is
+//! remembered in between, so an interrupted command continues where it stopped when it is repeated.
+
+mod execution;
+mod layout;
+mod plan;
+
+use std::time::Duration;
+
+use raft_engine::{GroupId, MemberRole, ServerId};
+use serde_json::json;
+
+use self::layout::Layout;
+use self::plan::{Addition, Plan};
+use crate::arguments::{Change, Pacing, Target};
+use crate::changes::connect_to_named;
+use crate::output::{Exit, Failure, Output, list};
+
+/// The default timeout for the change of one group, which may have to transfer a large snapshot.
+const GROUP_TIMEOUT: Duration = Duration::from_secs(3600);
+/// How long a server waits for a leader's confirmation by default, before it refuses to discard a group.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Carries out a change that applies to all groups.
+pub(crate) fn change_all(target: &Target, change: &Change, pacing: Pacing, output: Output) -> Result<Exit, Failure> {
+    let limit = target.timeout.unwrap_or(GROUP_TIMEOUT);
+    let layout = Layout::read(target, limit, output)?;
+    let plan =
+        plan_for(&layout, change).map_err(|reason| Failure::usage(format_args!("nothing was changed: {reason}")))?;
+
+    let steps = Vec::from_iter(plan.steps.iter().map(|step| format!("group {}: {step}", step.group)));
+    if pacing.dry_run {
+        let text = if steps.is_empty() { "there is nothing to change".into() } else { steps.join("\n") };
+        return output.finish(&json!({ "steps": steps }), &text);
+    }
+
+    execution::run(target, &layout, &plan, (pacing.parallel.get(), limit), output)?;
+    if !plan.unreachable.is_empty() {
+        return Err(Failure::unavailable(format_args!(
+            "these groups have no leader, and were not changed: {}. Run `raftctl status` for advice, and then repeat \
+             this command",
+            list(&plan.unreachable)
+        )));
+    }
+
+    let changed = Vec::from_iter(plan.steps.iter().map(|step| step.group.0));
+    let servers = list(layout.servers.keys());
+    let text = format!("changed {} of the {} groups on servers {servers}", changed.len(), layout.groups.len());
+    output.finish(&json!({ "changed": changed, "groups": layout.groups.len() }), &text)
+}
+
+fn plan_for(layout: &Layout, change: &Change) -> Result<Plan, String> {
+    match change {
+        Change::Add { id, member_address, replace, learner, metadata, .. } => {
+            let addition = Addition {
+                id: ServerId(*id),
+                address: member_address.clone(),
+                role: learner.then_some(MemberRole::Learner),
+                metadata: metadata.clone().map(String::into_bytes),
+            };
+            let replaced = replace.map(|member| layout.resolve(member, Some(addition.id))).transpose()?;
+            plan::add(layout, &addition, replaced)
+        }
+        Change::Remove { id, .. } => Ok(plan::remove(layout, layout.resolve(*id, None)?)),
+        Change::Move { id, member_address, .. } => plan::relocate(layout, layout.resolve(*id, None)?, member_address),
+        Change::Drain { id, .. } => plan::drain(layout, layout.resolve(*id, None)?),
+        Change::Rebalance { .. } => plan::rebalance(layout),
+        _ => unreachable!("no other change applies to all groups"),
+    }
+}
+
+/// Discards the copy of one group on the server at `--address`.
+pub(crate) fn discard_group(
+    target: &Target,
+    group: GroupId,
+    is_accepted: bool,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let mut operator = connect_to_named(target)?;
+    execution::discard(&mut operator, group, is_accepted, target.timeout.unwrap_or(DISCARD_TIMEOUT))?;
+
+    let server = operator.server();
+    let text = format!("server {server} has no copy of group {group} now. It can be added to the group again");
+    output.finish(&json!({ "server": server.0, "group": group.0 }), &text)
+}
