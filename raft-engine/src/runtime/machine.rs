@@ -8,10 +8,10 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use raft_proto::apply::{
-    self, Completion, EntryOutcomes, Executor, Failure, FrozenSessions, Recipient, Report, Sessions, StateAt,
+    self, Completion, EntryOutcomes, Executor, Failure, FrozenSessions, KeptState, Recipient, Report, Sessions, StateAt,
 };
 use raft_proto::endpoint::{Event, HostEvent};
-use raft_proto::types::{AppliedTime, FIRST_INDEX, FileName, Reached, RequestId, SnapshotMeta, Time, Unknown, Version};
+use raft_proto::types::{AppliedTime, FIRST_INDEX, FileName, Reached, RequestId, Revision, SnapshotMeta, Time, Unknown, Version};
 
 use super::cell::GroupCell;
 use super::host::{Host, Ready};
@@ -60,6 +60,8 @@ enum Current {
     Unopened(StoredSnapshot),
     /// Restores a snapshot whose sessions have already been read.
     Restore { reader: Box<SnapshotReader>, sessions: Box<Sessions> },
+    /// Repeats the upgrade that is all that application-managed state lacks of a snapshot.
+    Upgrade { revision: Revision, sessions: Box<Sessions> },
     /// Computes a digest for a consistency check.
     Digest,
 }
@@ -281,7 +283,11 @@ impl Machine {
         });
         match read {
             _ if self.executor.applier().is_over() => (),
-            Ok((sessions, reader)) if snapshot.with_host => self.current = Some(Current::Restore { reader, sessions }),
+            Ok((sessions, reader)) if snapshot.with_host => match self.executor.keep_state(&sessions) {
+                None => self.current = Some(Current::Restore { reader, sessions }),
+                Some(KeptState { upgrade: Some(revision) }) => self.current = Some(Current::Upgrade { revision, sessions }),
+                Some(KeptState { upgrade: None }) => self.finish(apply::TaskResult::Restore(Ok(sessions)), shared),
+            },
             Ok((sessions, _)) => self.finish(apply::TaskResult::Restore(Ok(sessions)), shared),
             Err(error) => self.finish(apply::TaskResult::Restore(Err(format!("{}: {error}", file.0))), shared),
         }
@@ -312,6 +318,7 @@ impl Machine {
             Current::Check { has_check } => Task::Validate(ValidateBatch::new(self.executor.candidates(), has_check)),
             Current::Snapshot(_) => Task::Snapshot,
             Current::Restore { reader, .. } => Task::Restore(reader),
+            &mut Current::Upgrade { revision, .. } => Task::Upgrade { to: version, revision },
             Current::Digest => Task::Digest,
         };
 
@@ -408,7 +415,11 @@ impl Machine {
                 self.executor.set_deadline(deadline);
                 apply::TaskResult::Restore(reader.check_files_were_taken().map(|()| sessions))
             }
-            (Current::Restore { .. } | Current::Unopened(_), other) => {
+            (Current::Upgrade { sessions, .. }, TaskResult::Changed(deadline)) => {
+                self.executor.set_deadline(deadline);
+                apply::TaskResult::Restore(Ok(sessions))
+            }
+            (Current::Restore { .. } | Current::Upgrade { .. } | Current::Unopened(_), other) => {
                 apply::TaskResult::Restore(Err(failure(other).message))
             }
             (Current::Digest, TaskResult::Digest(digest)) => {

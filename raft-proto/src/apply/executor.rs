@@ -15,7 +15,7 @@ use super::pace::Pace;
 use super::ticks::Ticks;
 use super::{
     Applier, Batch, Beginning, Candidate, Completion, DigestKind, DigestRequest, DigestTiming, EntryOutcomes,
-    Evaluation, Failure, FrozenSessions, HaltReason, OnMismatch, Outcome, PendingQuery, Proposals, Proposed, Queries,
+    Evaluation, Failure, FrozenSessions, HaltReason, KeptState, OnMismatch, Outcome, PendingQuery, Proposals, Proposed, Queries,
     Results, Sessions, StateAt, Stop, Suspects, Ticket, Turn,
 };
 use crate::types::{
@@ -57,8 +57,9 @@ pub enum Work {
     /// Restore the sessions from a complete, verified local snapshot file. If `with_host` is set, restore the
     /// application state as well. Otherwise the state machine already contains everything in the snapshot.
     ///
-    /// A suspended state machine is always restored, and then resumes.
-    Restore { file: FileName, meta: SnapshotMeta, with_host: bool },
+    /// A suspended state machine is always restored, and then resumes. `has_diverged` rules out
+    /// [`Executor::keep_state`].
+    Restore { file: FileName, meta: SnapshotMeta, with_host: bool, has_diverged: bool },
     /// Handle a mismatch at later check results in this way.
     SetOnMismatch(OnMismatch),
     /// The replica has diverged at the check result with this index before, so it passes that entry only with a digest.
@@ -219,6 +220,8 @@ pub struct Executor {
     /// An evaluation that needs another call.
     evaluation: Option<Box<Evaluation>>,
     suspects: Suspects,
+    /// Whether the snapshot that is being restored finds application-managed state as it was at startup.
+    may_keep_state: bool,
     work: VecDeque<Work>,
     /// Whether the current turn belongs to the ready queries rather than to `work`.
     is_turn_of_queries: bool,
@@ -274,6 +277,7 @@ impl Executor {
             evaluation_pace: Pace::default(),
             evaluation: None,
             suspects: Suspects::default(),
+            may_keep_state: false,
             work: VecDeque::new(),
             is_turn_of_queries: false,
             turn: Turn::default(),
@@ -505,7 +509,8 @@ impl Executor {
                 (Running::Restore(meta.clone()), Task::Restore { file, meta, with_host: true })
             }
             Work::Restore { .. } if is_over => return None,
-            Work::Restore { file, meta, with_host } => {
+            Work::Restore { file, meta, with_host, has_diverged } => {
+                self.may_keep_state = !has_diverged && self.applier.reached.index == 0;
                 (Running::Restore(meta.clone()), Task::Restore { file, meta, with_host })
             }
             Work::TimeDigest if is_over => {
@@ -696,6 +701,16 @@ impl Executor {
             // The applier lags before the first entry, and until it catches up with application-managed state.
             _ => self.applier.version.max(self.first_version),
         }
+    }
+
+    /// Decides whether application-managed state can stand in for the snapshot of [`Task::Restore`], although that has a
+    /// later revision. `sessions` are those of the snapshot.
+    pub fn keep_state(&mut self, sessions: &Sessions) -> Option<KeptState> {
+        let Some(Running::Restore(meta)) = &self.running else { return None };
+        let may_keep = std::mem::take(&mut self.may_keep_state) && self.applier.included > 0;
+        let kept = sessions.last_change.filter(|_| may_keep)?.compare(self.applier.included)?;
+        self.applier.included = self.applier.included.max(meta.last_revision);
+        Some(kept)
     }
 
     /// Returns the commands for [`Task::Evaluate`], which also receive the outcomes.

@@ -66,15 +66,15 @@ pub use self::evaluation::{Circumstances, EVALUATION_FAILED, Evaluation, MAX_EFF
 pub use self::executor::{Executor, Recipient, Report, Task, TaskResult, Work};
 pub use self::queries::{PendingQuery, Queries};
 pub use self::results::Results;
-pub use self::sessions::{Beginning, Command, FrozenSessions, Sessions, SessionsReader, consistency_check};
+pub use self::sessions::{Beginning, Command, FrozenSessions, KeptState, Sessions, SessionsReader, consistency_check};
 pub use self::stop::{OnMismatch, Stop};
 pub use self::suspects::Suspects;
 pub use self::turns::Turn;
 pub use crate::types::{CommandOutcome, Unknown};
 
-use self::sessions::Admitted;
+use self::sessions::{Admitted, LastChange};
 use crate::types::{
-    AppliedTime, Divergence, Entry, EntryKind, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId,
+    AppliedTime, Divergence, Entry, EntryKind, Format, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId,
     SnapshotMeta, Term, Version, WallTime,
 };
 
@@ -88,6 +88,7 @@ pub struct Applier {
     term: Term,
     /// The group's version after the last processed entry.
     version: Version,
+    format: Format,
     /// The revision of the last command contained in application-managed state at startup.
     included: Revision,
     /// Set once the state machine no longer receives entries or reads.
@@ -150,7 +151,7 @@ impl Applier {
     /// application-managed state, or 0.
     pub fn new(included: Revision) -> Self {
         let (sessions, reached, on_mismatch) = Default::default();
-        Self { sessions, reached, term: 0, version: 0, included, over: None, on_mismatch, diverged_at: None }
+        Self { sessions, reached, term: 0, version: 0, format: Format::FIRST, included, over: None, on_mismatch, diverged_at: None }
     }
 
     /// Sets the initial group version, for a log that does not start with a bootstrap entry.
@@ -195,14 +196,29 @@ impl Applier {
         let digest_entry = entries.last().filter(|entry| entry.kind.ends_batch()).cloned();
         let proposed = batch::with_positions(&entries, proposed);
         let configuration = entries.iter().rev().find_map(sessions::configuration_of);
-        self.version = configuration.map_or(self.version, |configuration| configuration.versions.host);
+        if let Some(configuration) = configuration {
+            (self.version, self.format) = (configuration.versions.host, configuration.versions.format);
+        }
 
         let (mut admitted, changes) = match self.over {
             None => self.sessions.admit(entries, self.included),
             Some(_) => (Admitted::refused(entries), Default::default()),
         };
         admitted.version = self.version;
+        self.note_last_change(&admitted);
         Batch { me, last, admitted, changes, proposed, digest_entry, applied: 0, answered: 0 }
+    }
+
+    fn note_last_change(&mut self, admitted: &Admitted) {
+        let (entries, known) = (admitted.entries(), &mut self.sessions.last_change);
+        if entries.first().is_some_and(|first| first.revision_before() < self.included) {
+            *known = Some(LastChange::at(self.included));
+        }
+        if let Some(revision) = admitted.len().checked_sub(1).map(|last| admitted.command(last).revision) {
+            let is_upgrade = entries[0].kind == EntryKind::Upgrade;
+            *known = Some(if is_upgrade { LastChange::upgraded(*known, revision) } else { LastChange::at(revision) });
+        }
+        known.take_if(|_| self.format < Format::THIRD);
     }
 
     /// Records that the state machine has applied a batch or failed to do so. Determines the new applied position, the
@@ -322,7 +338,7 @@ impl Applier {
     /// Records that the state was restored from `snapshot`, which contained `sessions`.
     fn restored(&mut self, sessions: Sessions, snapshot: &SnapshotMeta) {
         (self.sessions, self.term) = (sessions, snapshot.position.term);
-        self.version = snapshot.configuration.versions.host;
+        (self.version, self.format) = (snapshot.configuration.versions.host, snapshot.configuration.versions.format);
         self.reached.advance(Reached { index: snapshot.position.index, revision: snapshot.last_revision });
     }
 }

@@ -40,6 +40,13 @@ impl Reports {
     pub(super) fn exist(&self) -> bool {
         self.index.is_some()
     }
+
+    /// Encodes the reports for the model checker, which disregards how long they have persisted.
+    #[cfg(test)]
+    pub(super) fn words(&self) -> [u64; 3] {
+        let Self { index, by, since, is_certain } = self;
+        [index.unwrap_or(0), by.iter().map(|id| 1 << id.0).sum(), u64::from(since.is_some()) + 2 * u64::from(*is_certain)]
+    }
 }
 
 impl Replica {

@@ -320,7 +320,9 @@ pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -
         // The same goes for a named server that was replaced, once it reports that it is waiting for that.
         let is_waiting = world.profile.has_names() && status.role == Role::Bootstrapping;
         let was_member = (own.is_voter(id) && !is_waiting) || configuration.removed.contains(&id);
-        let is_unaware = was_member && world.invariants[group].takes_part(server) && status.removed.is_none();
+        // So does a server that was invited to return.
+        let is_returning = world.profile.features.has(Feature::Moves) && status.role == Role::Bootstrapping;
+        let is_unaware = was_member && !is_returning && world.invariants[group].takes_part(server) && status.removed.is_none();
         let can_learn = own.voters().any(is_member);
         if is_unaware && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
             return Err(format!("group {group}: server {server} does not know that it was removed"));

@@ -10,7 +10,7 @@ use crate::cluster::extensions::Rejection;
 use crate::cluster::scheduled::Scheduled;
 use crate::cluster::{Checked, Phase, World, group_at};
 use crate::exemptions::Exemption;
-use crate::scenarios::{administration, remedies};
+use crate::scenarios::{administration, moves, remedies};
 
 /// A stop caused by the simulator.
 pub(crate) struct ExpectedStop {
@@ -27,6 +27,10 @@ pub(crate) fn stopped(world: &mut World, server: usize, group: Option<usize>, re
     let is_superseded = |group| world.status_of(server, group).is_some_and(|status| status.is_superseded());
     if group.is_some_and(|group| is_superseded(group) && is_left_out(world, server, group)) {
         world.coverage.old_groups_stopped += 1;
+        return Ok(());
+    }
+
+    if group.is_some_and(|group| moves::was_asked_to_discard(world, server, group)) && reason.contains("discarded its copy") {
         return Ok(());
     }
 

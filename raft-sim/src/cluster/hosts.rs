@@ -207,7 +207,7 @@ impl World {
                     continue;
                 }
                 Task::Restore { file, meta, with_host } => {
-                    TaskResult::Restore(self.restore(server, group, &file, &meta, with_host)?)
+                    TaskResult::Restore(self.restore((server, group), &file, &meta, with_host, &mut executor)?)
                 }
                 Task::Digest { index, .. } => {
                     executor.set_digest_time(self.profile.digest_time);
@@ -575,11 +575,11 @@ impl World {
 
     fn restore(
         &mut self,
-        server: usize,
-        group: usize,
+        (server, group): (usize, usize),
         file: &FileName,
         meta: &SnapshotMeta,
         with_host: bool,
+        executor: &mut Executor,
     ) -> Checked<Result<Box<Sessions>, String>> {
         if self.exemptions.grant(Exemption::DamageBeforeRestore, damage::has_rotted(self, server, file, meta.file_crc))
         {
@@ -595,7 +595,10 @@ impl World {
             .read_snapshot(server, group, file, index)
             .map_err(|why| Violation::new("a restored snapshot is intact", format!("server {server}: {why}")))?;
 
-        // The application-managed state is kept if it is newer.
+        // The application-managed state is kept if it is newer, or has the same commands. It has nothing to upgrade.
+        let is_current = with_host && executor.keep_state(&sessions).is_some();
+        let with_host = with_host && !is_current;
+        self.coverage.current_states_kept += u64::from(is_current);
         let held_wrong = self.states[group].is_wrong(server);
         self.states[group].check_state(&mut self.invariants[group], server, index, state.digest(), true)?;
         self.exemptions.grant(Exemption::WrongStateInSnapshot, with_host && self.states[group].is_wrong(server));

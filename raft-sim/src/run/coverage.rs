@@ -50,6 +50,7 @@ counters! {
     elections_in_joint = "elections won in a joint configuration",
     joins = "servers that joined",
     removals = "servers that learned of their removal",
+    current_states_kept = "application-managed states kept although the snapshot had a later revision",
     copies_discarded = "copies of a group that were discarded",
     superseded_copies_discarded = "superseded copies of a group that were discarded",
     starts_by_invitation = "groups started because of an invitation",

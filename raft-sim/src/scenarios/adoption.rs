@@ -13,7 +13,7 @@ use raft_proto::types::{EXISTING_DATA, FIRST_INDEX, FIRST_SNAPSHOT, Index, Revis
 use crate::cluster::host::State;
 use crate::cluster::{Checked, World};
 use crate::exemptions::Exemption;
-use crate::scenarios::{abandonment, volumes};
+use crate::scenarios::{abandonment, moves, volumes};
 
 const GROUP: usize = 0;
 
@@ -48,7 +48,8 @@ pub(crate) fn adapt_start(
         StartMode::Bootstrap { members, settings } => StartMode::Adopt { members, settings },
         other => other,
     };
-    if applied == 0 { (mode, State::existing(), EXISTING_DATA) } else { (mode, state, applied) }
+    let has_existing = applied == 0 && !moves::has_removed_state(world, server, group);
+    if has_existing { (mode, State::existing(), EXISTING_DATA) } else { (mode, state, applied) }
 }
 
 /// Returns the index at which a snapshot of the state at `index` ends. If it is the first snapshot, records its

@@ -41,14 +41,16 @@ pub(crate) struct Moves {
     uninvited: BTreeSet<Replica>,
     /// The copies that have been discarded, and whose server has not obtained the group again.
     away: BTreeSet<Replica>,
+    /// The copies whose application has removed its own state at some point.
+    emptied: BTreeSet<Replica>,
     violation: Option<Violation>,
 }
 
 impl Moves {
     pub(crate) fn new(mut rng: Rng) -> Self {
         let (interval, calls, violation) = (rng.millis(20..400), Vec::new(), None);
-        let [with_state, uninvited, away] = Default::default();
-        Self { rng, interval, calls, asked: BTreeMap::new(), with_state, uninvited, away, violation }
+        let [with_state, uninvited, away, emptied] = Default::default();
+        Self { rng, interval, calls, asked: BTreeMap::new(), with_state, uninvited, away, emptied, violation }
     }
 
     /// Updates the checkers if a server has durably discarded a group.
@@ -71,8 +73,13 @@ impl Moves {
         }
         world.states[group].wiped(server);
         world.servers[server].synced_terms[group] = 0;
-        world.servers[server].saved[group] = State::default();
+        self.remove_state(world, (server, group));
         self.with_state.insert((server, group));
+    }
+
+    fn remove_state(&mut self, world: &mut World, (server, group): Replica) {
+        world.servers[server].saved[group] = State::default();
+        self.emptied.insert((server, group));
     }
 
     /// Notes the requests of servers that this leader's committed configuration does not list.
@@ -100,13 +107,13 @@ impl Extension for Moves {
             }
             Notice::Ready => (0..world.profile.groups).for_each(|group| self.note_discard(world, (server, group))),
             Notice::GroupReleased { group } if self.with_state.remove(&(server, group)) => {
-                world.servers[server].saved[group] = State::default();
+                self.remove_state(world, (server, group));
             }
             Notice::Moment { moment: Moment::Recovering, .. } => {
                 self.uninvited.retain(|&(other, _)| other != server);
                 for group in 0..world.profile.groups {
                     if is_discarded(world, (server, group)) {
-                        world.servers[server].saved[group] = State::default();
+                        self.remove_state(world, (server, group));
                     }
                 }
             }
@@ -127,6 +134,15 @@ impl Extension for Moves {
         }
         self.violation.take().map_or(Ok(()), Err)
     }
+}
+
+pub(crate) fn was_asked_to_discard(world: &World, server: usize, group: usize) -> bool {
+    world.extensions.get(MOVES).is_some_and(|moves| moves.calls.contains(&(server, group)))
+}
+
+/// Whether an application has ever removed its own state because the group was discarded.
+pub(crate) fn has_removed_state(world: &World, server: usize, group: usize) -> bool {
+    world.extensions.get(MOVES).is_some_and(|moves| moves.emptied.contains(&(server, group)))
 }
 
 fn is_discarded(world: &World, (server, group): Replica) -> bool {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, Request as EndpointRequest};
+use raft_proto::endpoint::{Endpoint, Request as EndpointRequest, Role};
 use raft_proto::types::{Configuration, FIRST_INDEX, Member, MemberChange, Position};
 
 use crate::checkers::history::Request;
@@ -21,7 +21,7 @@ use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::network::MAX_SERVERS;
 use crate::run::trace::Kind;
-use crate::scenarios::{administration, adoption, recovery, volumes};
+use crate::scenarios::{administration, adoption, moves, recovery, volumes};
 
 /// How long the operator waits for a leader or a new server.
 pub(crate) const WAIT: Duration = Duration::from_secs(3);
@@ -210,7 +210,10 @@ fn could_be_elected(world: &World, server: usize, group: usize) -> bool {
 
 /// Like [`could_be_elected`], but only the servers that `runs` selects take part in the election.
 fn would_win(world: &World, server: usize, group: usize, runs: &dyn Fn(usize) -> bool) -> bool {
-    let last = |server| Some(world.endpoint(server).filter(|_| runs(server))?.observe(group_id(group))?.last);
+    // A server that has yet to rejoin neither campaigns nor votes for one that is as far behind.
+    let has_joined = |server| world.status_of(server, group).is_some_and(|status| status.role != Role::Bootstrapping);
+    let counts = |server| runs(server) && (has_joined(server) || !moves::was_asked_to_discard(world, server, group));
+    let last = |server| Some(world.endpoint(server).filter(|_| counts(server))?.observe(group_id(group))?.last);
     let Some(members) = latest_configuration(world, server, group) else { return false };
     let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= last(server));
     members.is_voter(world.id_of(server)) && is_quorum(members, votes) && !lacks_a_copy(world, server, group)

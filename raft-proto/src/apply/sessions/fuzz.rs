@@ -16,8 +16,8 @@ pub fn sessions(input: &[u8]) -> bool {
 fn read(input: &[u8], piece_bytes: usize) -> Option<Bytes> {
     let mut reader = SessionsReader::default();
     input.chunks(piece_bytes).try_for_each(|piece| reader.push(piece)).ok()?;
-    let Sessions { table, replies, digests, clock, parts: _ } = reader.finish().ok()?;
-    Some(FrozenSessions::new(&table, &replies, &digests, clock).next_piece(usize::MAX).0)
+    let Sessions { table, replies, digests, clock, parts: _, last_change } = reader.finish().ok()?;
+    Some(FrozenSessions::new(&table, &replies, &digests, clock).with_last_change(last_change).next_piece(usize::MAX).0)
 }
 
 #[cfg(test)]

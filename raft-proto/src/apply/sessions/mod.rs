@@ -14,6 +14,7 @@
 //! | Commands that the leader evaluates | `evaluated.rs` |
 //! | Cached replies | `replies.rs` |
 //! | State digests, which are stored in every snapshot alongside the sessions | `digests.rs` |
+//! | Whether application-managed state is as recent as a snapshot | `last_change.rs` |
 //! | Snapshot encoding | `stored.rs` |
 //!
 //! Because the application applies a whole batch at a time, there are two steps: [`Sessions::admit`] decides which
@@ -26,6 +27,7 @@ mod beginning;
 mod digests;
 mod evaluated;
 pub mod fuzz;
+mod last_change;
 mod replies;
 mod stored;
 mod table;
@@ -34,6 +36,8 @@ mod tests;
 
 pub use beginning::Beginning;
 pub use digests::consistency_check;
+pub use last_change::KeptState;
+pub(super) use last_change::LastChange;
 pub use stored::{FrozenSessions, SessionsReader, StoredError};
 
 use bytes::Bytes;
@@ -306,6 +310,8 @@ pub struct Sessions {
     clock: GroupClock,
     /// Not part of a snapshot, because none ends at a part.
     parts: Parts,
+    /// Not part of a digest, because a server may not know it.
+    pub(super) last_change: Option<LastChange>,
 }
 
 /// The reply cache operations that [`Sessions::admit`] defers to [`Sessions::keep_replies`], in log order.
@@ -620,7 +626,7 @@ impl Sessions {
     pub fn freeze(&mut self) -> FrozenSessions {
         let replies = &mut self.replies;
         self.table.expire(&mut |session| replies.end(session));
-        FrozenSessions::new(&self.table, &self.replies, &self.digests, self.clock)
+        FrozenSessions::new(&self.table, &self.replies, &self.digests, self.clock).with_last_change(self.last_change)
     }
 
     /// Returns two digests of the sessions for tests and the simulator: one without the replies and one with them.

@@ -14,7 +14,7 @@ use super::beginning::Beginning;
 use super::digests::{Digests, MAX_KEPT};
 use super::replies::{Kept, Replies};
 use super::table::{Bounds, MAX_ABANDONED, MAX_APPLIED, Session, Table};
-use super::{Answer, MAX_REPLY_BYTES, Reply, Sessions};
+use super::{Answer, LastChange, MAX_REPLY_BYTES, Reply, Sessions};
 use crate::codec::{self, CodecError};
 use crate::types::{
     ClientName, ConsistencyCheck, GroupClock, Index, LogTime, Revision, SessionId, SessionKey, StateDigest,
@@ -44,12 +44,14 @@ enum Record {
         index: Index,
         digest: StateDigest,
     },
-    /// What consistency checks have established about the state. Comes last, and is omitted if they have not
-    /// established anything.
+    /// What consistency checks have established about the state. Follows the digests, and is omitted if they
+    /// have not established anything.
     Checks {
         confirmed: Revision,
         dispute: Option<ConsistencyCheck>,
     },
+    /// Follows all other records, from format 3 on.
+    LastChange(LastChange),
 }
 
 /// The first record. `sessions` and `replies` count the records that follow.
@@ -75,6 +77,7 @@ pub struct FrozenSessions {
     current: Option<(Arc<Kept>, usize)>,
     digests: btree_map::IntoIter<Index, StateDigest>,
     checks: Option<Record>,
+    last_change: Option<LastChange>,
 }
 
 impl FrozenSessions {
@@ -98,7 +101,12 @@ impl FrozenSessions {
             digests: digests.kept.clone().into_iter(),
             checks: has_checks
                 .then(|| Record::Checks { confirmed: digests.confirmed, dispute: digests.dispute.clone() }),
+            last_change: None,
         }
+    }
+
+    pub(super) fn with_last_change(self, last_change: Option<LastChange>) -> Self {
+        Self { last_change, ..self }
     }
 
     /// Continues the log time and the wall time of a group in a backup, because the restored state may depend on them.
@@ -138,7 +146,7 @@ impl FrozenSessions {
         }
 
         let Some((id, session)) = self.sessions.next() else {
-            let Some((index, digest)) = self.digests.next() else { return self.checks.take() };
+            let Some((index, digest)) = self.digests.next() else { return self.checks.take().or_else(|| self.last_change.take().map(Record::LastChange)) };
             return Some(Record::Digest { index, digest });
         };
 
@@ -213,9 +221,11 @@ impl SessionsReader {
     }
 
     fn take(&mut self, record: Record) -> Result<(), StoredError> {
-        let Sessions { table, replies, digests, clock, parts: _ } = &mut self.sessions;
+        let Sessions { table, replies, digests, clock, parts: _, last_change } = &mut self.sessions;
         let has_checks = digests.confirmed > 0 || digests.dispute.is_some();
         match (record, &mut self.missing) {
+            _ if last_change.is_some() => return damaged("a record is out of order"),
+            (Record::LastChange(change), Some((0, 0))) => *last_change = Some(change),
             (Record::Head(head), missing @ None) => {
                 *missing = Some((head.sessions, head.replies));
                 (table.now, table.beginning, *clock) = (head.log_time, head.beginning, head.clock);

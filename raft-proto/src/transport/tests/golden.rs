@@ -14,10 +14,10 @@ use super::super::{
 };
 use super::samples::{from_hex, hex};
 use super::{GROUP, NOW, Side, TestRegistry, append, entry, exchange, limits, snapshot_meta};
-use crate::transport::{Load, NoCopy, RecoveredLineage, ServerHeartbeat};
+use crate::transport::{Invitation, InvitationAnswer, Load, NoCopy, Occasion, Presence, RecoveredLineage, ServerHeartbeat};
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, FirstState, Fitness, Format, GroupId, HealthReport, HostDigest,
-    Incarnation, Lineage, LogTime, Message, NewEntry, Position, ServerId, SnapshotMeta, StateDigest, VersionRange,
+    Incarnation, Lineage, LogTime, MemberChange, Message, NewEntry, Outcome, Position, ServerId, SnapshotMeta, StateDigest, VersionRange,
     WallTime,
 };
 
@@ -92,6 +92,38 @@ const FRAMES: &[(&str, &str)] = &[
         "Revocations",
         "726674 01 70 000000 0000000000000000 1c000000 00000000 0bc2c34b \
          0100000000000000 0300000000000000 776562 0900000000000000 01",
+    ),
+    (
+        "Invitation",
+        "726674 01 71 000000 0700000000000000 35000000 00000000 1b5e251f \
+         0001020304050607 08090a0b0c0d0e0f 1011121314151617 18191a1b1c1d1e1f 0400000000000000 0c00000000000000 \
+         0200000001",
+    ),
+    (
+        "InvitationReply",
+        "726674 01 72 000000 0700000000000000 14000000 00000000 2b99f247 \
+         0000000004000000 000000000c000000 00000000",
+    ),
+    (
+        "PresenceQuery",
+        "726674 01 73 000000 0700000000000000 08000000 00000000 a6fcbbc9 \
+         0900000000000000",
+    ),
+    (
+        "Presence",
+        "726674 01 74 000000 0700000000000000 34000000 00000000 c43858fd \
+         0900000000000000 0300000000010203 0405060708090a0b 0c0d0e0f10111213 1415161718191a1b 1c1d1e1f04000000 \
+         00000000",
+    ),
+    (
+        "ForwardChange",
+        "726674 01 75 000000 0700000000000000 2c000000 00000000 74d2a6e3 \
+         0600000000000000 0900000000000000 0100000000000000 0100000003000000 0000000000ca9a3b 00000000",
+    ),
+    (
+        "ForwardChangeReply",
+        "726674 01 76 000000 0700000000000000 1c000000 00000000 31a37578 \
+         0600000000000000 0900000000000000 030000000c000000 00000000",
     ),
     ("Trial", "726674 01 7f 000000 0700000000000000 00000000 00000000 fca8e203"),
     ("DeletionQuery", "726674 01 12 000000 0700000000000000 00000000 00000000 d77e894f"),
@@ -389,6 +421,21 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
             let name = crate::types::ClientName::new("web").unwrap();
             let time = crate::types::WallTime(9);
             PeerMessage::Revocations(vec![crate::types::Revocation { name, time, is_revoked: true }])
+        }),
+        ("Invitation", {
+            let (floor, occasion) = (Position { term: 4, index: 12 }, Occasion::Return { is_recognized: true });
+            PeerMessage::Invitation(Invitation { lineage, floor, occasion })
+        }),
+        ("InvitationReply", PeerMessage::InvitationReply(InvitationAnswer::Accepted(Position { term: 4, index: 12 }))),
+        ("PresenceQuery", PeerMessage::PresenceQuery { number: 9 }),
+        ("Presence", PeerMessage::Presence { number: 9, presence: Presence::NotMember(lineage, 4) }),
+        ("ForwardChange", {
+            let (request, changes) = (ForwardId { incarnation: 6, number: 9 }, vec![MemberChange::Remove { id: ServerId(3) }]);
+            PeerMessage::ForwardChange { request, changes, timeout: std::time::Duration::from_secs(1) }
+        }),
+        ("ForwardChangeReply", {
+            let (request, outcome) = (ForwardId { incarnation: 6, number: 9 }, Outcome::MembersChanged { index: 12 });
+            PeerMessage::ForwardChangeReply { request, outcome }
         }),
         ("Trial", PeerMessage::Trial),
         ("Deleted", PeerMessage::Deleted(lineage)),

@@ -9,6 +9,7 @@ mod creation;
 mod identities;
 mod members;
 pub(super) mod named;
+mod rejoining;
 mod removal;
 mod transfers;
 mod vacancies;

@@ -10,7 +10,7 @@ pub(in crate::endpoint::tests) const AFTER_MS: u64 = 3_000;
 /// Maximum time that a replacement takes once it is due.
 pub(in crate::endpoint::tests) const SOON_MS: u64 = 2_000;
 
-fn name(slot: u64) -> ServerName {
+pub(super) fn name(slot: u64) -> ServerName {
     ServerName::new(&format!("shop-{slot}")).unwrap()
 }
 

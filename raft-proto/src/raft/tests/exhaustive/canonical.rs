@@ -191,7 +191,8 @@ impl Words<'_> {
             suspicion,
             own_vote_pending,
         } = &server.raft;
-        assert!(suspicion.is_none() && !removal.exist(), "not modeled by the checker");
+        assert!(suspicion.is_none(), "not modeled by the checker");
+        self.put(removal.words());
 
         self.put_replica(replica, server.refuses_votes());
         match own_vote_pending {
@@ -277,7 +278,7 @@ impl Words<'_> {
 
         entries.retain(|entry| entry.kind == EntryKind::Configuration);
         let change = server.raft.leadership().map(|leader| leader.change);
-        self.put([hash_text(&format!("{text} {entries:?} {change:?}"))]);
+        self.put([hash_text(&format!("{text} {entries:?} {change:?} {:?}", server.leaver))]);
     }
 
     fn put_hard_state(&mut self, state: HardState) {

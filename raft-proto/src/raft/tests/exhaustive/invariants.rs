@@ -44,6 +44,12 @@ pub(super) fn check(known: &Known, state: &State, stepped: usize) -> Result<(), 
         check_log_matching(stepped, facts[stepped], other, theirs)?;
     }
 
+    for (at, &matched) in facts[stepped].matched_since_added.iter().enumerate().take(facts.len()) {
+        if matched > facts[at].disk_last {
+            return Err(format!("an acknowledgment from an earlier membership of server {} counts", at + 1));
+        }
+    }
+
     for (index, entry) in state.committed() {
         check_durability(&facts, state, index, entry)?;
 

@@ -9,6 +9,7 @@
 //! - A timer expires.
 //! - The application proposes or reads.
 //! - The operator requests or cancels a membership change.
+//! - A removed server discards its log, or is added again.
 //! - A connection is replaced.
 //! - A process crashes and restarts from its disk.
 //!
@@ -19,12 +20,13 @@
 
 mod canonical;
 mod invariants;
+mod rejoining;
 mod search;
 mod server;
 mod state;
 
 use super::with_witnesses;
-use crate::types::{MemberRole, Term};
+use crate::types::{Format, MemberRole, Term};
 use search::{Findings, Search};
 use server::{Event, Server, settle};
 use state::Bounds;
@@ -185,6 +187,7 @@ fn a_witness_with_a_conflicting_tail() {
 fn before_a_change(old: &[u64], new: &'static [u64], witnesses: &[u64]) -> Vec<Server> {
     let count = *old.iter().chain(new).max().expect("there are voters");
     let mut configuration = with_witnesses(count, witnesses);
+    configuration.versions.format = Format::NEWEST;
     for learner in configuration.members.iter_mut().filter(|member| !old.contains(&member.id.0)) {
         learner.role = MemberRole::Learner;
     }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use super::super::*;
 use super::invariants;
+use super::rejoining::Move;
 use super::server::{Event, Server};
 use super::state::{
     Bounds, EventCode, Known, KnownServer, MAX_IN_FLIGHT, MAX_INDEX_BOUND, MAX_TERM_BOUND, Outcome, State,
@@ -30,6 +31,7 @@ enum Action {
     Change(u8),
     Cancel(u8),
     Crash(u8),
+    Move(u8, Move),
 }
 
 /// An action, with a bitmask that selects which of the messages it sends will arrive.
@@ -204,6 +206,11 @@ impl Search {
             if state.crashes < bounds.crashes {
                 actions.push(Action::Crash(at));
             }
+
+            let all = state.servers().iter().map(|&number| &self.known.servers[number as usize].server);
+            for leader in all.filter(|other| server.leaver.is_some() && other.raft.is_leader()).map(Some).chain([None]) {
+                actions.extend(Move::possible(server, leader).into_iter().map(|(id, step)| Action::Move(id.0 as u8 - 1, step)));
+            }
         }
     }
 
@@ -320,6 +327,7 @@ impl Search {
             }
             Action::Change(server) => (server, 7),
             Action::Cancel(server) => (server, 8),
+            Action::Move(server, step) => (server, 500 + step.code()),
             Action::Read(server) => {
                 state.reads += 1;
                 (server, 100 + u32::from(committed))
@@ -348,6 +356,7 @@ impl Search {
             Action::Change(_) => Event::Change,
             Action::Cancel(_) => Event::Cancel,
             Action::Crash(_) => Event::Crash,
+            Action::Move(_, step) => Event::Move(step),
             Action::Read(_) => Event::Read { committed: u64::from(committed) },
             Action::Transfer(_, to) => Event::Transfer { to: ServerId(u64::from(to) + 1) },
             Action::Reconnect(_, peer) => Event::Reconnect { peer: ServerId(u64::from(peer) + 1) },
@@ -417,6 +426,7 @@ impl Search {
             Action::Turn(_) => format!("server {server} moves the witness into or out of standby"),
             Action::Change(_) => format!("server {server} is asked to change the voters"),
             Action::Cancel(_) => format!("server {server} is asked to cancel the change"),
+            Action::Move(_, step) => format!("server {server} takes the step {step:?}"),
             Action::Crash(_) => format!("server {server} crashes and restarts"),
         };
 

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::super::*;
+use super::rejoining::{Leaver, Move};
 use crate::raft::configuration_in;
 use crate::types::AppendOutcome;
 
@@ -37,6 +38,8 @@ pub(super) enum Event {
     Change,
     /// The operator tries to cancel the membership change.
     Cancel,
+    /// A step of leaving the group or joining it again.
+    Move(Move),
     /// The connection to a peer is replaced.
     Reconnect { peer: ServerId },
     /// The full voters start or stop lagging, so the leader moves the witness out of or into standby.
@@ -85,6 +88,8 @@ pub(super) struct Server {
     pub(super) clock: Time,
     /// The voters that the operator asks for, if this world has a membership change. All other servers become learners.
     pub(super) new_voters: Option<&'static [u64]>,
+    /// The server that the change removes instead, if any.
+    pub(super) leaver: Option<Leaver>,
 }
 
 /// The messages that a server sent in one step, in order.
@@ -101,7 +106,7 @@ impl Server {
         }
         let (hard_state, start) = (HardState { term, vote: None }, Position::default());
         let disk = Disk { hard_state, start, configuration: (1, configuration(1..=3)), log, waiting: VecDeque::new() };
-        Self { raft: open(ServerId(id), &disk, message_bytes), disk, clock: Time(0), new_voters: None }
+        Self { raft: open(ServerId(id), &disk, message_bytes), disk, clock: Time(0), new_voters: None, leaver: None }
     }
 
     /// The same server in a group whose server 3 is a witness.
@@ -152,7 +157,7 @@ impl Server {
             }
         })??;
 
-        self.check_monotonicity(&next, matches!(event, Event::Crash))?;
+        self.check_monotonicity(&next, matches!(event, Event::Crash | Event::Move(Move::Discard)))?;
         Ok((next, sent))
     }
 
@@ -190,9 +195,15 @@ impl Server {
                 let voters = self.new_voters.expect("the world has a membership change");
                 let role = |id| if voters.contains(&id) { MemberRole::Voter } else { MemberRole::Learner };
                 let members = self.raft.configuration().members.iter();
-                let changes: Vec<_> = members.map(|member| set_role(member.id.0, role(member.id.0))).collect();
-                let _ = self.raft.change_members(now, &changes, &BTreeMap::new(), Duration::MAX);
+                let leaves = |id: ServerId| self.leaver.is_some_and(|leaver| leaver.id == id);
+                let change = |id: ServerId| if leaves(id) { remove(id.0) } else { set_role(id.0, role(id.0)) };
+                let changes: Vec<_> = members.map(|member| change(member.id)).collect();
+                // A server that has returned is not removed again.
+                if self.leaver.is_none() || self.raft.replica.configurations.iter().all(|(_, it)| it.removed.is_empty()) {
+                    let _ = self.raft.change_members(now, &changes, &BTreeMap::new(), Duration::MAX);
+                }
             }
+            Event::Move(step) => self.make_move(*step),
             Event::Cancel => _ = self.raft.cancel_change(now),
             Event::Reconnect { peer } => self.raft.peer_reconnected(now, *peer),
             Event::Turn => {
@@ -200,13 +211,16 @@ impl Server {
                 let is_needed = now < leader.witnesses.needed_until;
                 leader.witnesses.needed_until = if is_needed { Time(0) } else { Time::NEVER };
             }
-            Event::Crash => {
-                self.disk.waiting.clear();
-                self.raft = open(self.id(), &self.disk, self.raft.replica.options.message_bytes);
-                self.clock = Time(0);
-            }
+            Event::Crash => self.restart(),
         }
         Ok(())
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.disk.waiting.clear();
+        self.raft = open(self.id(), &self.disk, self.raft.replica.options.message_bytes);
+        self.raft.raise_floor(self.leaver.map_or(Position::default(), |leaver| leaver.floor));
+        self.clock = Time(0);
     }
 
     /// Resets the leader's latency tracking, because only the search may decide when the full voters are late.

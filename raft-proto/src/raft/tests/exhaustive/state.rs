@@ -138,6 +138,8 @@ pub(super) struct Facts {
     pub(super) is_transferring: bool,
     pub(super) waits_for_disk: bool,
     pub(super) commit: u8,
+    /// On a leader, how much each server that it has added counts as having stored.
+    pub(super) matched_since_added: [u8; MAX_SERVERS],
     /// The term of each entry from `start` to `last`, by index. The log starts after `start`.
     pub(super) log: [u8; MAX_INDEX_BOUND + 1],
     pub(super) start: u8,
@@ -360,6 +362,10 @@ fn facts(server: &Server) -> Facts {
         is_transferring: server.raft.transferring_to().is_some(),
         waits_for_disk: !server.disk.waiting.is_empty(),
         commit: small(server.raft.replica.commit),
+        matched_since_added: std::array::from_fn(|at| {
+            let peer = server.raft.leadership().and_then(|leader| leader.peers.get(&ServerId(at as u64 + 1)));
+            peer.filter(|peer| peer.added_at_request > 0).map_or(0, |peer| small(peer.matched))
+        }),
         log: [0; MAX_INDEX_BOUND + 1],
         start: small(start),
         last: small(last),
