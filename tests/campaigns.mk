@@ -10,7 +10,7 @@ DECODERS ?= $(notdir $(wildcard fuzz/corpus/*))
 .PHONY: campaign-sim campaign-exhaustive campaign-torture campaign-soak campaign-witness \
     campaign-backup campaign-losses campaign-locks campaign-large-state campaign-fuzz campaign-hostile \
     campaign-mutants campaign-churn campaign-deployments campaign-patroni-scenarios campaign-patroni-failovers \
-    campaign-sanitizers campaign-scheduler campaign-system proof
+    campaign-sanitizers campaign-scheduler campaign-shards campaign-system proof
 
 campaign-sim: ## Run SEEDS=10000 simulator seeds; FLAGS are passed to raft-sim
 	$(CARGO) run --quiet --profile sim -p libraft-sim -- --seeds $(SEEDS) --threads $(PROCESSORS) $(FLAGS)
@@ -53,6 +53,9 @@ campaign-locks: examples ## Test coordination: 100 failovers, FAULTS=1000 faults
 
 campaign-scheduler: python ## Run JOBS=100000 jobs in the scheduler example under overload and faults (a few minutes)
 	JOBS=$(or $(JOBS),100000) $(PYTEST) -s tests/job_service/test_faults.py
+
+campaign-shards: python ## Move SHARDS=64 groups under load, and require that none is unavailable for a second (needs idle CPUs)
+	MAX_OUTAGE_SECONDS=1 $(PYTEST) -s tests/shards
 
 campaign-large-state: library ## Transfer a MEGABYTES=4096 SQLite database twice, with kills (needs ten times that in TMPDIR)
 	@$(MAKE) --no-print-directory -C examples large-state LIBRARY="$(BUILT)/libraft.a"

@@ -276,6 +276,13 @@ STEPS = [
         extra=True,
     ),
     Step(
+        "shards",
+        "groups move between servers under load without losing a write",
+        make("shards", "PROFILE=checked"),
+        ("pytests",),
+        extra=True,
+    ),
+    Step(
         "event-loops",
         "the Asio example serves requests",
         make("event-loops", "PROFILE=checked"),

@@ -1,7 +1,7 @@
 # Individual test suites and their prerequisites. `make test` and `make test-all` run most of them via tests/run.py.
 
 .PHONY: readme test-unix build kubernetes monitoring workflows grown deny kv-c mypy pytests gunicorn \
-    scheduler event-loops fragments patroni patroni-installed bindings browser lab-budgets runtimes drivers tools \
+    scheduler shards event-loops fragments patroni patroni-installed bindings browser lab-budgets runtimes drivers tools \
     coverage databases embedding cmake system-programs system-test stored-data test-previous
 
 test-unix: ## Run the tests that do not require Linux: the engine with real I/O, and a C program
@@ -62,6 +62,9 @@ gunicorn: python ## Kill a web application's workers, members and machines KILLS
 
 scheduler: python ## Run JOBS=2000 jobs in the scheduler example under overload, with kills and suspensions
 	@$(PYTEST) -s tests/job_service
+
+shards: python ## Run the shards example, and move SHARDS=64 groups between processes under load
+	@$(PYTEST) -s examples/test_shards.py tests/shards
 
 event-loops: library $(VENV)/ready ## Run the Asio example
 	@tests/tools.sh c++ asio.hpp

@@ -34,7 +34,7 @@ func AddLearner(id uint64, address string) Change {
 	return Change{C.RAFT_CHANGE_ADD, id, address, nil, C.RAFT_MEMBER_LEARNER, C.RAFT_PRIORITY_DEFAULT}
 }
 
-// Remove removes a member. Its ID can never be reused.
+// Remove removes a member. It can be added again as long as it keeps its data directory.
 func Remove(id uint64) Change { return Change{kind: C.RAFT_CHANGE_REMOVE, id: id} }
 
 // Promote makes a learner a voter.

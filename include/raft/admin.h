@@ -641,8 +641,8 @@ void raft_members_free(raft_members *members);
 
 enum {
     /**
-     * Add a server with an ID that the group has never used. Fields: `id`, `address`, `role` (0 means
-     * RAFT_MEMBER_VOTER), `priority`, `metadata`.
+     * Add a server, which may have been a member before. Fields: `id`, `address`, `role` (0 means RAFT_MEMBER_VOTER),
+     * `priority`, `metadata`.
      */
     RAFT_CHANGE_ADD = 1,
     /** Remove a member. Fields: `id`. */
@@ -690,8 +690,8 @@ typedef struct raft_member_change {
 } raft_member_change;
 
 /**
- * Blocking; leader only. Changes the group's membership. The elements of `changes` form a single change, so the voter
- * set changes atomically.
+ * Blocking. Changes the group's membership. The elements of `changes` form a single change, so the voter set changes
+ * atomically. A follower forwards the change to the leader.
  *
  * A server that you add must already be running, with the group started as RAFT_START_JOIN. The leader connects to it,
  * replicates the log, and promotes it once it has caught up. The voter set then changes by joint consensus.

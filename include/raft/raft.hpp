@@ -304,7 +304,7 @@ public:
                                     std::move(last)...);
     }
 
-    // ---- Administration on the leader
+    // ---- Administration. Except for change_members, these calls must be made on the leader.
 
     /// Applies `changes` as a single membership change, so the voters change together or not at all. Returns the index
     /// of the entry that completed the change. The leader aborts the change shortly before the timeout if a new voter

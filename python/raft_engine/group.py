@@ -184,7 +184,7 @@ class Group(ProcessLocal):
         return self._native.backup(os.fspath(path), timeout)
 
     def change_members(self, changes: Iterable[MemberChange], timeout: float | None = 60.0) -> int:
-        """Change the group's members or settings, and block until all changes are in effect. Leader only.
+        """Change the group's members or settings, and block until all changes are in effect. Works on any member.
 
         The leader first connects to the added servers and replicates the log to them as learners. Once the new voters
         have caught up, the old and new voters commit the change together (joint consensus).

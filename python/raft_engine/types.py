@@ -143,7 +143,7 @@ class AddMember:
 
 @dataclass(frozen=True)
 class RemoveMember:
-    """Removes a member from the group. Its ID can never be reused."""
+    """Removes a member from the group. It can be added again as long as it keeps its data directory."""
 
     id: int
 

@@ -99,3 +99,47 @@ def test_a_backup_includes_the_last_command_and_does_not_overwrite_files(cluster
     assert b"kept" in path.read_bytes()
     with pytest.raises(FileExistsError):
         node.backup(path, SECONDS)
+
+
+class Stored(Versioned):
+    """Has application-managed state, which stores the revision of a command but not that of an upgrade."""
+
+    revision = 0
+
+    def applied_revision(self):
+        return self.revision
+
+    def apply_command(self, command):
+        self.revision = command.revision
+        return super().apply_command(command)
+
+
+def snapshot_after(node, revision):
+    until(lambda: node.status().applied_revision > revision, "a later revision")
+    index = node.status().applied_index
+
+    def is_taken():
+        return node.status().snapshot_index >= index or node.snapshot(timeout=SECONDS)
+
+    until(is_taken, "a snapshot", despite=raft_engine.BusyError)
+
+
+def test_a_database_with_every_command_is_not_restored(cluster):
+    machine = Stored(1, 1)
+    with open_leader(cluster, machine) as node:
+        node.session().propose(b"", timeout=SECONDS)
+        snapshot_after(node, machine.revision)
+
+    machine.versions = (1, 2)
+    with open_leader(cluster, machine) as node:
+        until(lambda: node.status().version == 2 and b"upgrade" in machine.history, "version 2")
+        snapshot_after(node, machine.revision)
+    assert machine.history == b"apply 1;upgrade 2;"
+
+    machine.history, earlier = b"", machine.revision
+    with open_leader(cluster, machine) as node:
+        assert node.propose(b"", timeout=SECONDS).result == b"upgrade 2;apply 2;"
+        snapshot_after(node, earlier)
+
+    machine.revision = earlier
+    assert open_leader(cluster, machine).propose(b"", timeout=SECONDS).result == b"restore 2;apply 2;"

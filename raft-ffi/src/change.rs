@@ -14,7 +14,7 @@ use crate::group;
 use crate::propose::raft_result;
 use crate::start::{MAX_MEMBERS, metadata};
 
-/// Add a server with an ID that the group has never used. Fields: `id`, `address`, `role` (0 means RAFT_MEMBER_VOTER),
+/// Add a server, which may have been a member before. Fields: `id`, `address`, `role` (0 means RAFT_MEMBER_VOTER),
 /// `priority`, `metadata`.
 pub const RAFT_CHANGE_ADD: u32 = 1;
 /// Remove a member. Fields: `id`.
@@ -103,8 +103,8 @@ pub unsafe extern "C" fn raft_group_setting(
     unsafe { entry(error, || store_required(out, body)) }
 }
 
-/// Blocking; leader only. Changes the group's membership. The elements of `changes` form a single change, so the voter
-/// set changes atomically.
+/// Blocking. Changes the group's membership. The elements of `changes` form a single change, so the voter set changes
+/// atomically. A follower forwards the change to the leader.
 ///
 /// A server that you add must already be running, with the group started as RAFT_START_JOIN. The leader connects to it,
 /// replicates the log, and promotes it once it has caught up. The voter set then changes by joint consensus.

@@ -20,8 +20,7 @@ Other members may have more recent commands, which are discarded as well. This s
   - Clients were told that the discarded commands were applied. Their effects outside the state machine are NOT undone.
   - All client sessions, leases and watches are terminated.
   - Stop all other servers of the group first. Until they reach this server, they would continue as the old group \
-(split brain). They can rejoin only with empty data directories.
-  - If those directories also hold other groups, you must replace them one at a time, to preserve those groups.";
+(split brain). They can rejoin once they have discarded their copies.";
 
 /// What an operator must know after a recovery or restore that has paused timers.
 pub(crate) const PAUSED_TIMERS: &str = "\n  Timers are paused on this server, so locks and leases do not expire \
@@ -189,9 +188,9 @@ fn other_groups(groups: &[GroupReport], recovered: GroupId) -> String {
     } else if stopped.is_empty() {
         let others = list(others.iter().take(10).map(|group| group.group));
         format!(
-            "\n  WARNING: Other groups may still need the old directories, including these: {others}. Do not empty \
-             them all at once. Start their servers without group {recovered}, and then replace the servers one at a \
-             time. See \"Servers with other groups\" in docs/operating/disaster-recovery.md."
+            "\n  WARNING: Do not empty the old directories that other groups need, including these: {others}. Instead, \
+             start each of those servers, and run `raftctl discard-group {recovered}` on it. `raftctl status` then shows \
+             how to add it again."
         )
     } else {
         format!(

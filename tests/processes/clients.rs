@@ -96,9 +96,6 @@ fn redis_cli_changes_members() {
     cluster.remove(first);
     let slots = run("redis-cli", follower, &["CLUSTER", "SLOTS"]);
     assert!(!slots.contains(&format!("{first:040x}")) && slots.contains(&format!("{id:040x}")), "{slots}");
-
-    let why = run("redis-cli", follower, &["-c", "RAFT.ADD", &first.to_string(), &raft]);
-    assert!(why.contains("cannot be reused"), "{why}");
     cluster.finish();
 }
 

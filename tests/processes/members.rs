@@ -164,13 +164,9 @@ fn an_invalid_membership_change_is_rejected_with_a_reason() {
     let mut cluster = KvCluster::start(setup(3));
     let raft = |cluster: &KvCluster, id| cluster.address(id).to_string();
 
-    // The ID belongs to a current or removed member.
+    // The ID belongs to a current member.
     let why = refusal(&cluster, &["RAFT.ADD", "2", &raft(&cluster, 2)]);
     assert!(why.contains("server 2") && why.contains("member"), "{why}");
-    let gone = if cluster.leader() == 3 { 2 } else { 3 };
-    cluster.remove(gone);
-    let why = refusal(&cluster, &["RAFT.ADD", &gone.to_string(), "127.0.0.1:1"]);
-    assert!(why.contains("cannot be reused"), "{why}");
 
     // Another server listens at the address.
     let why = refusal(&cluster, &["RAFT.ADD", "4", &raft(&cluster, 1)]);

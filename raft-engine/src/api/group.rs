@@ -421,7 +421,7 @@ impl Group {
         self.operate_submit(tag, Request::Snapshot, timeout)
     }
 
-    /// Changes the group's membership. Must be called on the leader.
+    /// Changes the group's membership. A follower forwards the change to the leader.
     ///
     /// Blocks until the change is complete, and returns the index of the entry that completed it. The elements of
     /// `changes` form a single change, so the voters change together or not at all.

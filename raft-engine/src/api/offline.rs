@@ -32,8 +32,7 @@ repair the entry even without a quorum, so try that first.
   - All client sessions, leases and watches are terminated.
   - If the other servers are merely unreachable, they continue as the old group, which leaves two groups with \
 different data (split brain). Stop those servers first, wherever they are.
-  - A server from the old group can never participate in the new group. It can rejoin only with an empty data \
-directory and an ID that has never been used.
+  - A server from the old group can join the new group only after it has discarded its copy.
 Choose the surviving server whose last entry has the highest (term, index), comparing terms first. Keep a copy of \
 every data directory, and never start a server on a copy.";
 

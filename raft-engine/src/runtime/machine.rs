@@ -11,7 +11,9 @@ use raft_proto::apply::{
     self, Completion, EntryOutcomes, Executor, Failure, FrozenSessions, KeptState, Recipient, Report, Sessions, StateAt,
 };
 use raft_proto::endpoint::{Event, HostEvent};
-use raft_proto::types::{AppliedTime, FIRST_INDEX, FileName, Reached, RequestId, Revision, SnapshotMeta, Time, Unknown, Version};
+use raft_proto::types::{
+    AppliedTime, FIRST_INDEX, FileName, Reached, RequestId, Revision, SnapshotMeta, Time, Unknown, Version,
+};
 
 use super::cell::GroupCell;
 use super::host::{Host, Ready};
@@ -285,7 +287,9 @@ impl Machine {
             _ if self.executor.applier().is_over() => (),
             Ok((sessions, reader)) if snapshot.with_host => match self.executor.keep_state(&sessions) {
                 None => self.current = Some(Current::Restore { reader, sessions }),
-                Some(KeptState { upgrade: Some(revision) }) => self.current = Some(Current::Upgrade { revision, sessions }),
+                Some(KeptState { upgrade: Some(revision) }) => {
+                    self.current = Some(Current::Upgrade { revision, sessions })
+                }
                 Some(KeptState { upgrade: None }) => self.finish(apply::TaskResult::Restore(Ok(sessions)), shared),
             },
             Ok((sessions, _)) => self.finish(apply::TaskResult::Restore(Ok(sessions)), shared),

@@ -115,8 +115,9 @@ static void invalid_changes(void) {
     FAILS(RAFT_ERR_INVALID_STATE, raft_group_transfer_leadership(groups[find_leader()], find_leader(), 1000, &error));
     FAILS(RAFT_ERR_INVALID_STATE, raft_group_cancel_transfer(groups[find_leader()], -1, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_transfer(groups[3 - find_leader()], -1, &error));
-    FAILS(RAFT_ERR_NOT_LEADER, raft_group_change_members(groups[3 - find_leader()], &remove, 1,
-                                                         sizeof(raft_member_change), 60000, NULL, &error));
+    remove.id = 9;
+    FAILS(RAFT_ERR_INVALID_STATE, raft_group_change_members(groups[3 - find_leader()], &remove, 1,
+                                                            sizeof(raft_member_change), 60000, NULL, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_cancel_change(groups[3 - find_leader()], -1, NULL, &error));
     FAILS(RAFT_ERR_NOT_LEADER, raft_group_transfer_leadership(groups[3 - find_leader()], 1, 1000, &error));
 }
@@ -251,7 +252,7 @@ int main(void) {
     change(&(raft_member_change){.kind = RAFT_CHANGE_SET_ROLE, .id = 4, .role = RAFT_MEMBER_VOTER}, 1);
     CHECK(member(find_leader(), 4).is_voting == 1);
 
-    /* Remove the initial members, including the leader. Their IDs cannot be reused. */
+    /* Remove the initial members, including the leader. */
     raft_member_change initial_members[] = {{.kind = RAFT_CHANGE_REMOVE, .id = 1},
                                             {.kind = RAFT_CHANGE_REMOVE, .id = 2}};
     change(initial_members, 2);
@@ -265,8 +266,6 @@ int main(void) {
         OK(raft_group_read_barrier(groups[id], RAFT_READ_AT_LEAST, revision, -1, NULL, &error));
         CHECK(strcmp(journals[id].text, "two read three handed four left") == 0);
     }
-    rejected(RAFT_ERR_INVALID_STATE, (raft_member_change){.kind = RAFT_CHANGE_ADD, .id = 2, .address = address_of(2)},
-             "cannot be reused");
 
     /* Shrink the group to one member, which resumes after a restart with the same arguments. */
     change(&(raft_member_change){.kind = RAFT_CHANGE_REMOVE, .id = 3}, 1);

@@ -175,6 +175,11 @@ fn random_calls_from_many_threads_complete_while_everything_closes() {
 }
 
 #[test]
+fn cpp_follows_placements_and_discards_a_group() {
+    support::run_cpp("raft-ffi/tests/cpp/placement.cpp", &[], &[]);
+}
+
+#[test]
 fn cpp_has_file_snapshots_and_computes_digests_only_for_checks() {
     support::run_cpp("raft-ffi/tests/cpp/database.cpp", &[], &[]);
 }

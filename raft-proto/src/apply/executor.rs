@@ -15,8 +15,8 @@ use super::pace::Pace;
 use super::ticks::Ticks;
 use super::{
     Applier, Batch, Beginning, Candidate, Completion, DigestKind, DigestRequest, DigestTiming, EntryOutcomes,
-    Evaluation, Failure, FrozenSessions, HaltReason, KeptState, OnMismatch, Outcome, PendingQuery, Proposals, Proposed, Queries,
-    Results, Sessions, StateAt, Stop, Suspects, Ticket, Turn,
+    Evaluation, Failure, FrozenSessions, HaltReason, KeptState, OnMismatch, Outcome, PendingQuery, Proposals, Proposed,
+    Queries, Results, Sessions, StateAt, Stop, Suspects, Ticket, Turn,
 };
 use crate::types::{
     AppliedTime, ConnectionId, ConsistencyCheck, Deadline, Divergence, Entry, EntryKind, FileName, HostDigest, Index,

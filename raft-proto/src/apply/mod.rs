@@ -74,8 +74,8 @@ pub use crate::types::{CommandOutcome, Unknown};
 
 use self::sessions::{Admitted, LastChange};
 use crate::types::{
-    AppliedTime, Divergence, Entry, EntryKind, Format, Index, LogTime, NotApplied, Reached, ReadPoint, Revision, ServerId,
-    SnapshotMeta, Term, Version, WallTime,
+    AppliedTime, Divergence, Entry, EntryKind, Format, Index, LogTime, NotApplied, Reached, ReadPoint, Revision,
+    ServerId, SnapshotMeta, Term, Version, WallTime,
 };
 
 /// Decides how a group's committed entries and reads are handled.
@@ -151,7 +151,17 @@ impl Applier {
     /// application-managed state, or 0.
     pub fn new(included: Revision) -> Self {
         let (sessions, reached, on_mismatch) = Default::default();
-        Self { sessions, reached, term: 0, version: 0, format: Format::FIRST, included, over: None, on_mismatch, diverged_at: None }
+        Self {
+            sessions,
+            reached,
+            term: 0,
+            version: 0,
+            format: Format::FIRST,
+            included,
+            over: None,
+            on_mismatch,
+            diverged_at: None,
+        }
     }
 
     /// Sets the initial group version, for a log that does not start with a bootstrap entry.

@@ -161,7 +161,10 @@ impl Machine {
         let is_past_divergence = self.diverged_at.is_some_and(|index| index <= meta.position.index);
         let is_replacement = is_past_divergence && meta.last_revision == self.included;
         let with_host = self.included == 0 || meta.last_revision > self.included || is_replacement;
-        Effect::Execute { group, work: Work::Restore { file, meta, with_host, has_diverged: self.diverged_at.is_some() } }
+        Effect::Execute {
+            group,
+            work: Work::Restore { file, meta, with_host, has_diverged: self.diverged_at.is_some() },
+        }
     }
 }
 

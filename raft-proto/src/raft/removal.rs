@@ -45,7 +45,11 @@ impl Reports {
     #[cfg(test)]
     pub(super) fn words(&self) -> [u64; 3] {
         let Self { index, by, since, is_certain } = self;
-        [index.unwrap_or(0), by.iter().map(|id| 1 << id.0).sum(), u64::from(since.is_some()) + 2 * u64::from(*is_certain)]
+        [
+            index.unwrap_or(0),
+            by.iter().map(|id| 1 << id.0).sum(),
+            u64::from(since.is_some()) + 2 * u64::from(*is_certain),
+        ]
     }
 }
 

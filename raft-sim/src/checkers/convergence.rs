@@ -10,7 +10,7 @@ use raft_proto::types::{Configuration, Deadline, Index, Priority, Revision, Role
 use crate::checkers::invariants::at as server_at;
 use crate::checkers::violation::Violation;
 use crate::checkers::witnesses;
-use crate::cluster::{Checked, World};
+use crate::cluster::{Checked, World, group_id};
 use crate::exemptions::Exemption;
 use crate::faults::{damage, full_disks};
 use crate::run::features::Feature;
@@ -320,9 +320,13 @@ pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -
         // The same goes for a named server that was replaced, once it reports that it is waiting for that.
         let is_waiting = world.profile.has_names() && status.role == Role::Bootstrapping;
         let was_member = (own.is_voter(id) && !is_waiting) || configuration.removed.contains(&id);
-        // So does a server that was invited to return.
-        let is_returning = world.profile.features.has(Feature::Moves) && status.role == Role::Bootstrapping;
-        let is_unaware = was_member && !is_returning && world.invariants[group].takes_part(server) && status.removed.is_none();
+        // So does a server whose return was never committed.
+        let added_at = world.endpoint(server).and_then(|it| it.observe_configurations(group_id(group)).last());
+        let is_added = added_at.is_some_and(|(index, _)| world.invariants[group].has_committed(id, *index));
+        let is_returning =
+            world.profile.features.has(Feature::Moves) && (status.role == Role::Bootstrapping || !is_added);
+        let is_unaware =
+            was_member && !is_returning && world.invariants[group].takes_part(server) && status.removed.is_none();
         let can_learn = own.voters().any(is_member);
         if is_unaware && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
             return Err(format!("group {group}: server {server} does not know that it was removed"));

@@ -30,7 +30,9 @@ pub(crate) fn stopped(world: &mut World, server: usize, group: Option<usize>, re
         return Ok(());
     }
 
-    if group.is_some_and(|group| moves::was_asked_to_discard(world, server, group)) && reason.contains("discarded its copy") {
+    if group.is_some_and(|group| moves::was_asked_to_discard(world, server, group))
+        && reason.contains("discarded its copy")
+    {
         return Ok(());
     }
 

@@ -111,7 +111,8 @@ impl World {
 
     /// Starts a group as the application would, using the same call for the first start and for every restart.
     pub(crate) fn start_group(&mut self, server: usize, group: usize) -> Checked {
-        let postpones = |it: &mut dyn Extension, world: &mut Self| it.postpones_start(world, server, group).then_some(());
+        let postpones =
+            |it: &mut dyn Extension, world: &mut Self| it.postpones_start(world, server, group).then_some(());
         if self.is_witness(server) || self.first_extension(postpones).is_some() {
             return Ok(());
         }

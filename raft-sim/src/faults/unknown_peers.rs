@@ -30,8 +30,11 @@ pub(crate) const INTRUDERS: Key<Intruders> = Key::new();
 pub(crate) struct Intruders {
     pub(crate) rng: Rng,
     /// The traffic captured by unknown peers: the first frames of connections that servers dialed.
-    connections: VecDeque<((usize, u32, ConnectionId), Vec<Bytes>)>,
+    connections: VecDeque<(Dialed, Vec<Bytes>)>,
 }
+
+/// The dialing server, its epoch, its connection, and the server that it has reached.
+type Dialed = (usize, u32, ConnectionId, Option<usize>);
 
 impl Intruders {
     pub(crate) fn new(rng: Rng) -> Self {
@@ -40,7 +43,7 @@ impl Intruders {
 
     /// Captures a frame that a server sent. Only frames that the network may lose or duplicate anyway are kept for
     /// replay, along with the setup frames that precede them.
-    fn overhear(&mut self, from: (usize, u32, ConnectionId), frame: &Bytes, is_raft: bool) {
+    fn overhear(&mut self, from: Dialed, frame: &Bytes, is_raft: bool) {
         let was_dialed = from.2.0.is_multiple_of(2);
         let known = self.connections.iter_mut().find(|(connection, _)| *connection == from);
         match known {
@@ -61,7 +64,8 @@ impl Intruders {
 impl Extension for Intruders {
     fn notify(&mut self, world: &mut World, server: usize, notice: &Notice<'_>) {
         if let Notice::FrameSent { connection, bytes, is_raft } = *notice {
-            self.overhear((server, world.servers[server].epoch, connection), bytes, is_raft);
+            let to = world.network.peer(server, connection);
+            self.overhear((server, world.servers[server].epoch, connection, to), bytes, is_raft);
         }
     }
 }
@@ -99,7 +103,7 @@ fn confuse(world: &mut World, to: usize) -> Checked {
 
 /// Connects an unknown peer, which replays captured frames and then either disconnects or goes silent.
 fn meet_unknown_peer(world: &mut World, to: usize) -> Checked {
-    let Some(mut frames) = overheard_frames(world) else { return Ok(()) };
+    let Some(mut frames) = overheard_frames(world, to) else { return Ok(()) };
 
     let rng = &mut world.extensions[INTRUDERS].rng;
     frames.truncate(rng.usize(..=frames.len()));
@@ -125,16 +129,18 @@ fn meet_unknown_peer(world: &mut World, to: usize) -> Checked {
 
 /// Connects an unknown peer that impersonates a member by replaying its frames, and then sends `message`.
 pub(crate) fn pose_as_a_member(world: &mut World, to: usize, message: Bytes) -> Checked {
-    let Some(mut frames) = overheard_frames(world) else { return Ok(()) };
+    let Some(mut frames) = overheard_frames(world, to) else { return Ok(()) };
     frames.push(message);
     replay(world, to, frames, true, false)
 }
 
-/// The captured frames of a random connection.
-fn overheard_frames(world: &mut World) -> Option<Vec<Bytes>> {
+/// The captured frames of a random connection. A server other than their receiver gets only the handshake: one that
+/// names no receiver succeeds, and a vote for another candidate would then be a lie that Raft does not tolerate.
+fn overheard_frames(world: &mut World, to: usize) -> Option<Vec<Bytes>> {
     let Intruders { rng, connections, .. } = &mut world.extensions[INTRUDERS];
     let at = (!connections.is_empty()).then(|| rng.usize(..connections.len()))?;
-    Some(connections[at].1.clone())
+    let ((.., receiver), frames) = &connections[at];
+    Some(frames.iter().take(if *receiver == Some(to) { FRAMES } else { 2 }).cloned().collect())
 }
 
 fn replay(world: &mut World, to: usize, frames: Vec<Bytes>, listens: bool, is_silent: bool) -> Checked {

@@ -345,7 +345,8 @@ mod tests {
     fn disabling_a_feature_removes_only_it_and_what_builds_on_it() {
         for seed in 0..100 {
             let reductions = vec![Reduction::Feature(Feature::Operators)];
-            let expected = chosen(seed, &[]).filter(|it| ![Feature::Operators, Feature::QuorumLoss, Feature::Moves].contains(&it));
+            let expected =
+                chosen(seed, &[]).filter(|it| ![Feature::Operators, Feature::QuorumLoss, Feature::Moves].contains(&it));
             assert_eq!(Features::choose(&Options { seed, reductions, ..Options::default() }), expected);
         }
     }

@@ -228,7 +228,11 @@ impl Profile {
             }
             Feature::Witnesses => self.add_witnesses(rng),
             // These choose their own parameters.
-            Feature::Upgrades | Feature::RemoteClients | Feature::AilingMember | Feature::SlowMinority | Feature::Moves => {}
+            Feature::Upgrades
+            | Feature::RemoteClients
+            | Feature::AilingMember
+            | Feature::SlowMinority
+            | Feature::Moves => {}
             Feature::Intruders => {
                 attacks.intrusion_interval = Some(rng.millis(10..400));
                 self.require_members(2);

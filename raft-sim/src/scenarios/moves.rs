@@ -10,7 +10,7 @@ use raft_proto::client::{OperatorAnswer, OperatorRequest};
 use raft_proto::endpoint::{Event, Outcome, Role};
 use raft_proto::types::{MemberChange, MemberRole, Placement, Priority};
 
-use super::operators;
+use super::{operators, volumes};
 use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Extension, Key, Notice, Output};
 use crate::cluster::host::State;
@@ -160,9 +160,8 @@ pub(crate) fn act(world: &mut World) -> Checked {
     let (group, first, choice) = (rng.usize(..world.profile.groups), rng.usize(..world.profile.servers), rng.u8(..8));
 
     let mut servers = (first..world.profile.servers).chain(0..first);
-    let has_left = |&server: &usize| {
-        matches!(placement(world, (server, group)), Some(Placement::Removed | Placement::Superseded))
-    };
+    let has_left =
+        |&server: &usize| matches!(placement(world, (server, group)), Some(Placement::Removed | Placement::Superseded));
     match choice {
         0..3 => move_group(world, group, first),
         3 => discard(world, (first, group)),
@@ -190,7 +189,10 @@ fn move_group(world: &mut World, group: usize, server: usize) -> Checked {
 fn discard(world: &mut World, (server, group): Replica) -> Checked {
     // End the iteration first, because its commits can only be checked while the group is running.
     world.end_iteration(server)?;
-    if world.endpoint(server).is_none() || world.servers[server].paused_until > world.queue.now() {
+    if world.endpoint(server).is_none()
+        || volumes::has_kept_copy(world, server)
+        || world.servers[server].paused_until > world.queue.now()
+    {
         return Ok(());
     }
 

@@ -65,7 +65,7 @@ pub(crate) fn lose_quorum(world: &mut World) -> Checked {
 /// Records the groups that were recovered without a survivor that has their data.
 fn leave_out_survivor(world: &mut World, server: usize, survivors: &Survivors, recovered: &[(usize, GroupReport)]) {
     for (group, (chosen, after)) in recovered.iter().enumerate() {
-        let is_listed = after.configuration.removed.contains(&survivors.ids[server]);
+        let is_listed = volumes::keeps_out(world, &after.configuration, survivors.ids[server]);
         if *chosen != server && (is_listed || super::recovery::has_group(world, server, group)) {
             leave_out(world, server, group);
         }

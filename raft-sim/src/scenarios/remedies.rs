@@ -188,7 +188,9 @@ fn recover(world: &mut World, groups: &[Stuck]) -> Checked {
             // A named server that the old group never listed is free to join the new one.
             let id = Endpoint::id_in(&mut world.servers[other].disk).ok().flatten();
             let is_listed = id.is_some_and(|id| report.configuration.removed.contains(&id));
-            if !world.profile.has_names() || is_listed || left.contains(&other) {
+            let is_kept_out = id.is_some_and(|id| volumes::keeps_out(world, &report.configuration, id));
+            let has_data = left.contains(&other) || is_listed && recovery::has_group(world, other, group);
+            if !world.profile.has_names() || is_kept_out || has_data {
                 world.invariants[group].is_of_old_group(other);
             }
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use raft_proto::endpoint::{Endpoint, InitialMember, Role};
 use raft_proto::types::{
-    Configuration, FIRST_INDEX, Index, Member, MemberChange, MemberRole, ServerId, ServerName, Term, Time,
+    Configuration, FIRST_INDEX, Format, Index, Member, MemberChange, MemberRole, ServerId, ServerName, Term, Time,
 };
 
 use crate::checkers::invariants::{Invariants, SERVER_BITS, at as server_at, is_quorum};
@@ -416,6 +416,19 @@ fn replace_volume(world: &mut World, server: usize) {
 pub(super) fn lose_with_quorum(world: &mut World, server: usize) {
     replace_volume(world, server);
     world.servers[server].is_gone |= !holds_place(world, server);
+}
+
+/// Whether volumes can be lost, and this server has the one that never is.
+pub(super) fn has_kept_copy(world: &World, server: usize) -> bool {
+    let volumes = world.extensions.get(VOLUMES).filter(|_| world.profile.attacks.volume_interval.is_some());
+    volumes.is_some_and(|volumes| volumes.holders[volumes.kept] == server)
+}
+
+/// Whether a recovered configuration keeps out a server that has none of the group's data. A named one can return to
+/// its vacancy, unless the group's format is too old for that.
+pub(super) fn keeps_out(world: &World, configuration: &Configuration, id: ServerId) -> bool {
+    configuration.removed.contains(&id)
+        && !(world.profile.has_names() && configuration.versions.format >= Format::THIRD)
 }
 
 /// Whether a server is reached at its address, as every server with a fixed ID is.

@@ -1,8 +1,8 @@
 //! Advice for servers that are waiting to join a group, and for groups that are waiting for servers.
 
-use raft_engine::{Configuration, ServerId, ServerName, Vacancy};
+use raft_engine::{Configuration, GroupId, ServerId, ServerName, Vacancy};
 
-use super::{Finding, command, free_id, others, replacement, replaces_automatically};
+use super::{Finding, command, discard, free_id, replacement, replaces_automatically};
 use crate::output::{list, quoted};
 use crate::survey::{Answer, QueriedServer, Survey};
 
@@ -11,8 +11,8 @@ const FIX_OTHERS_FIRST: &str = "Another server has the group's data. This server
 
 fn start_over(survey: &Survey) -> String {
     format!(
-        "If no full server has the group's data anymore, restore a backup, or run {} to start a new, empty cluster. A \
-         witness that has entries of the old group needs an empty directory, so first replace it in its other groups.",
+        "If no full server has the group's data anymore, restore a backup, or run {} to start a new, empty cluster. If \
+         a witness has entries of the old group, first run `raftctl discard-group` on it.",
         command(survey, "init")
     )
 }
@@ -49,24 +49,31 @@ pub(super) fn steps(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> 
 
     vec![match name {
         None if configuration.removed.contains(&answer.server.id) => {
-            format!("Its ID cannot be reused. Stop it and {}.", replacement(survey, asked.id()))
+            let replacement = replacement(survey, asked.id());
+            format!("If it still has its original data directory, run {add}. Otherwise, stop it and {replacement}.")
         }
         None => format!(
             "The group is already running, so this server must join through {} instead of bootstrapping it. Restart it \
              in join mode if necessary, then run {add}.",
             contact.address
         ),
-        Some(_) if configuration.removed.contains(&answer.server.id) => match others::dependence(survey, asked, answer)
+        Some(_)
+            if configuration.removed.contains(&answer.server.id) && (has_copy(answer, survey.group) || !has_place) =>
         {
-            Some(dependence) => format!("It needs an empty directory to join, but {dependence}."),
-            None => "Restart it with an empty directory.".into(),
-        },
+            format!("It has been removed from the group. To have it return, run {add}.")
+        }
         Some(_) if has_place && replaces_automatically(survey) => {
             "Wait for it to join automatically. The message above shows what it is waiting for.".into()
         }
         Some(_) if has_place => format!("Automatic replacement is disabled, so run {add}."),
         Some(name) => format!("Add {name} to `initial_members` on the other servers, then run {add}."),
     }]
+}
+
+/// Whether a server has entries of the group, or may have some because it has not started the group.
+fn has_copy(answer: &Answer, group: GroupId) -> bool {
+    let inactive = &answer.inactive;
+    answer.group.as_ref().map_or(inactive.stopped.contains(&group), |status| status.last_index > 1)
 }
 
 /// The remedy for an empty server if no server that responded has the group.
@@ -131,11 +138,7 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
         let name = vacancy.name.map(|name| format!(" for {name}")).unwrap_or_default();
         format!("{}{name}", command(survey, format_args!("remove {}", vacancy.id)))
     };
-    let mut finding = Finding::degraded("missing-voters", cause);
-    if survey.answers().any(|(_, answer)| answer.groups.iter().any(|other| other.id != survey.group)) {
-        finding = finding.step("If other groups still use the old directories, replace only one server at a time.");
-    }
-    let finding = steps.fold(finding, Finding::step);
+    let finding = steps.fold(Finding::degraded("missing-voters", cause), Finding::step);
     Some(finding.step(format!(
         "If the group is meant to have fewer voters, give up each one that will not return: {}.",
         list(configuration.vacancies.iter().map(remove))
@@ -145,15 +148,22 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
 /// Describes how to fill a vacancy. If it needs a new ID, it skips this many free ones.
 fn fill(survey: &Survey, configuration: &Configuration, vacancy: &Vacancy, skipped: usize) -> String {
     let metadata = metadata(survey, vacancy.is_witness);
-    if let Some(name) = vacancy.name {
-        let namesake = survey.answers().find(|(_, answer)| answer.setting("name") == Some(name.as_str()));
-        if let Some(dependence) = namesake.and_then(|(asked, answer)| others::dependence(survey, asked, answer)) {
-            return format!("Do not replace {name} yet: {dependence}.");
-        }
+    if let Some((asked, answer)) = survey.answers().find(|(_, answer)| answer.server.id == vacancy.id) {
+        let (name, add) = (asked.name(), add(survey, asked, None));
+        let joins = if vacancy.name.is_some() && replaces_automatically(survey) {
+            "It then joins automatically".into()
+        } else {
+            format!("Then run {add}")
+        };
+        let discard = discard(survey, asked);
+        let first = if has_copy(answer, survey.group) { format!("Run {discard}. Have") } else { "Have".into() };
+        return format!("{first} the application on {name} start the group, unless it does so by itself. {joins}.");
+    }
 
-        let start = format!("Start {name} with its usual arguments and an empty directory, unless you already have");
+    if let Some(name) = vacancy.name {
+        let start = format!("Start {name} with its usual arguments, unless you already have, and add it to --address");
         if replaces_automatically(survey) {
-            return format!("{start}. It joins automatically.");
+            return format!("{start}. With an empty directory, it joins automatically.");
         }
         let add = command(survey, format_args!("add ID HOST:PORT{metadata}"));
         return format!("{start}. Automatic replacement is disabled, so run {add} with the ID shown in its status.");
@@ -166,5 +176,9 @@ fn fill(survey: &Survey, configuration: &Configuration, vacancy: &Vacancy, skipp
         None => ("server", " in join mode".into()),
     };
     let add = command(survey, format_args!("add {id} HOST:PORT{metadata}"));
-    format!("Start a {kind} with ID {id} and an empty directory{join}, then run {add} with its address.")
+    format!(
+        "If server {} still has its directory, start it and add it to --address. Otherwise, start a {kind} with ID {id} \
+         and an empty directory{join}, then run {add} with its address.",
+        vacancy.id
+    )
 }

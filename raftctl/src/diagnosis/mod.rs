@@ -108,6 +108,12 @@ pub(crate) fn command(survey: &Survey, words: impl std::fmt::Display) -> String 
     }
 }
 
+/// Formats the command that discards a server's copy of the surveyed group, which belongs to another lineage.
+fn discard(survey: &Survey, asked: &QueriedServer) -> String {
+    let address = crate::output::quoted(&asked.address);
+    format!("`raftctl discard-group {} --address {address} --i-accept-that-data-may-be-lost`", survey.group)
+}
+
 /// Returns whether the leader admits named servers without an operator, as far as is known.
 fn replaces_automatically(survey: &Survey) -> bool {
     let leader = survey.best_informed().and_then(|(asked, _)| asked.answer());

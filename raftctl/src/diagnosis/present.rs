@@ -4,7 +4,7 @@ use raft_engine::operator::{EventKind, EventReport};
 use raft_engine::service::OS_ERROR_MARKER;
 use raft_engine::{Certificates, GroupStatus, ServerId};
 
-use super::{Finding, command, diverged, joining, latest_event, member, refusals_of, replacement};
+use super::{Finding, command, discard, diverged, joining, latest_event, member, refusals_of, replacement};
 use crate::output::list;
 use crate::survey::bootstrap;
 use crate::survey::{Answer, QueriedServer, Survey, has_leader};
@@ -190,10 +190,7 @@ impl RespondingServer<'_> {
         if configuration.is_some_and(|it| it.removed.contains(&self.answer.server.id)) {
             return Finding::degraded("group-not-started", format!("the recovery of group {group} left out {name}"))
                 .step(format!("Do not start group {group} from its directory. It could continue as the old group."))
-                .step(
-                    "If it has other groups, replace only one server at a time. See \"Servers with other groups\" in \
-                     docs/operating/disaster-recovery.md.",
-                );
+                .step(self.discard_and_rejoin("To have it join the recovered group"));
         }
 
         if self.asked.is_witness() {
@@ -313,8 +310,12 @@ impl RespondingServer<'_> {
         (is_outside || status.removed.is_some()).then(|| {
             Finding::degraded("not-a-member", format!("{name} is running but is no longer a member of group {group}"))
                 .evidence(self.latest(EventKind::Refused))
-                .step("The server was removed. Stop it unless it belongs to other groups.")
-                .step("To reuse its machine, add it as a new server with a new ID and an empty directory.")
+                .step(format!(
+                    "The server was removed. Stop it, or if it has other groups, run `raftctl discard-group {group} \
+                     --address {}`.",
+                    crate::output::quoted(&self.asked.address)
+                ))
+                .step(format!("To have it return instead, run {}.", joining::add(self.survey, self.asked, None)))
         })
     }
 
@@ -356,15 +357,7 @@ impl RespondingServer<'_> {
                  recovered without it"
             );
             return Finding::degraded("other-lineage", cause)
-                .step(
-                    "Data cannot be recovered from a witness. First replace this witness in its other groups, which \
-                     may need it for their quorum.",
-                )
-                .step(format!(
-                    "Then stop it and start a witness with an empty directory (and a new ID, unless it is a named \
-                     server). Run {} for next steps.",
-                    self.run("status")
-                ));
+                .step(self.discard_and_rejoin("Data cannot be recovered from a witness, so to have it rejoin"));
         }
 
         let effect = if has_leader(status) {
@@ -377,29 +370,13 @@ impl RespondingServer<'_> {
              without it. {effect}"
         );
 
-        let others: Vec<_> =
-            self.answer.groups.iter().map(|summary| summary.id).filter(|id| *id != group).take(10).collect();
-        let first = if others.is_empty() {
-            String::new()
-        } else {
-            format!(
-                "first replace {name} in its other groups ({}), which may need it for their quorum. Then ",
-                list(others)
-            )
-        };
-        let new = if self.answer.setting("id") == Some("auto") { "it with" } else { "a server with a new ID and" };
-
         Finding::degraded("other-lineage", cause)
             .evidence([format!("its log has {} entries, and its term is {}", status.last_index, status.term)])
             .step(
                 "Either choice discards the commands that only the other side has, even if they were acknowledged. Use \
                  `raftctl log DIRECTORY` to find them, and submit them again afterward.",
             )
-            .step(format!(
-                "To keep the other servers' data: {first}stop {name} and move {directory} to a safe place. Start {new} \
-                 an empty directory, then run {} for next steps.",
-                self.run("status")
-            ))
+            .step(self.discard_and_rejoin("To keep the other servers' data"))
             .step(format!(
                 "To revert to the data on {name} instead: first replace the servers of the other lineage in any other \
                  groups that they have, which would otherwise lose their data. Stop all servers and move the data \
@@ -407,6 +384,12 @@ impl RespondingServer<'_> {
                  same for every other server of its lineage. Use the `raftctl recover` command of the one with the \
                  highest LAST."
             ))
+    }
+
+    /// Describes how to replace this server's copy of another lineage.
+    fn discard_and_rejoin(&self, purpose: &str) -> String {
+        let (discard, status) = (discard(self.survey, self.asked), self.run("status"));
+        format!("{purpose}: run {discard}, which does not affect its other groups. Then run {status} for next steps.")
     }
 
     /// Reports working members that cannot reach each other.

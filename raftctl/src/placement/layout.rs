@@ -49,20 +49,22 @@ impl Layout {
         loop {
             let layout = Self::read_once(target)?;
             let changing = layout.groups.iter().filter(|(_, configuration)| configuration.change.is_some());
-            let changing = list(changing.map(|(group, _)| group));
+            let changing = Vec::from_iter(changing.map(|(group, _)| group));
             if changing.is_empty() && (layout.leaderless().next().is_none() || began.elapsed() >= ELECTION_WAIT) {
                 return Ok(layout);
             }
 
             if !changing.is_empty() && began.elapsed() >= limit {
                 return Err(Failure::new(format_args!(
-                    "nothing was changed, because these groups are in the middle of a change: {changing}. Wait for \
-                     them, or run `raftctl cancel --group ID`"
+                    "nothing was changed, because these groups are in the middle of a change: {}. Wait for them, or run \
+                     `raftctl cancel --group ID`",
+                    list(&changing)
                 )));
             }
             if !changing.is_empty() && !std::mem::replace(&mut is_announced, true) {
                 output.note(format_args!(
-                    "waiting for the changes in progress in these groups, which `raftctl cancel` can end: {changing}"
+                    "waiting for the changes in progress in these groups, which `raftctl cancel` can end: {}",
+                    list(&changing)
                 ));
             }
             thread::sleep(POLL_INTERVAL);

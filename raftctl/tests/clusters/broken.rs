@@ -180,15 +180,11 @@ fn a_lost_quorum_comes_back_or_is_recovered() {
     cluster.follow_add(3, &status, 5);
     cluster.until_healthy(3);
 
-    // If an old server comes back, the operator is advised to stop it.
+    // If an old server comes back, the operator is told how to keep either lineage.
     cluster.start(1);
     cluster
         .until_problems(1, &[("other-lineage", Some(1))])
-        .says(1, &["may hold the last copy", "stop server 1", "a new ID"]);
-    cluster.start_group(1, 2);
-    cluster
-        .ask(1, "status")
-        .says(1, &["first replace server 1 in its other groups (2)", "first replace the servers of the other lineage"]);
+        .says(1, &["may hold the last copy", "`raftctl discard-group 1 --address", "does not affect its other groups"]);
 }
 
 #[test]

@@ -27,7 +27,10 @@ impl LastChange {
 
     /// Adds an upgrade to the changes that are known.
     pub(in crate::apply) fn upgraded(before: Option<Self>, revision: Revision) -> Self {
-        before.map_or(Self::at(revision), |it| Self { revision: it.upgrade.unwrap_or(it.revision), upgrade: Some(revision) })
+        before.map_or(Self::at(revision), |it| Self {
+            revision: it.upgrade.unwrap_or(it.revision),
+            upgrade: Some(revision),
+        })
     }
 
     /// Whether a state that includes the revisions through `included` has every command.

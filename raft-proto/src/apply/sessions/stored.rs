@@ -146,7 +146,9 @@ impl FrozenSessions {
         }
 
         let Some((id, session)) = self.sessions.next() else {
-            let Some((index, digest)) = self.digests.next() else { return self.checks.take().or_else(|| self.last_change.take().map(Record::LastChange)) };
+            let Some((index, digest)) = self.digests.next() else {
+                return self.checks.take().or_else(|| self.last_change.take().map(Record::LastChange));
+            };
             return Some(Record::Digest { index, digest });
         };
 

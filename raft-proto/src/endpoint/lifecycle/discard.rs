@@ -171,6 +171,8 @@ impl Endpoint {
             self.carry_out_discard(now, id, &copy);
         } else if copy.is_superseded && !is_accepted {
             self.refuse_discard(id, only_copy_of_some_commands(id));
+        } else if self.groups.active(id).is_some_and(|group| group.raft.has_settled_members()) && !copy.is_removed {
+            self.refuse_as_member(id);
         } else if now < deadline {
             self.ask_for_confirmation(now, id, &copy);
         } else if copy.is_removed {
@@ -236,14 +238,7 @@ impl Endpoint {
                     self.refuse_discard(id, only_copy_of_some_commands(id));
                 }
             }
-            Presence::Member(_) => {
-                let me = self.shared.server.me.id;
-                let reason = format!(
-                    "server {me} is a member of group {id}, or is being added to it. To take it out of the group, \
-                     run `raftctl remove {me} --group {id}` first"
-                );
-                self.refuse_discard(id, reason);
-            }
+            Presence::Member(_) => self.refuse_as_member(id),
             Presence::NotMember(_, term) => {
                 if (ConfirmedRemoval { term }).covers(copy.last) {
                     self.carry_out_discard(now, id, &copy);
@@ -266,6 +261,15 @@ impl Endpoint {
 
         self.shared.peers.choose_again();
         self.shared.peers.disown_to_all(id, &PeerMessage::NotStored, &mut self.shared.effects);
+    }
+
+    fn refuse_as_member(&mut self, id: GroupId) {
+        let me = self.shared.server.me.id;
+        let reason = format!(
+            "server {me} is a member of group {id}, or is being added to it. To take it out of the group, run `raftctl \
+             remove {me} --group {id}` first"
+        );
+        self.refuse_discard(id, reason);
     }
 
     fn refuse_discard(&mut self, id: GroupId, reason: String) {

@@ -14,11 +14,13 @@ use super::super::{
 };
 use super::samples::{from_hex, hex};
 use super::{GROUP, NOW, Side, TestRegistry, append, entry, exchange, limits, snapshot_meta};
-use crate::transport::{Invitation, InvitationAnswer, Load, NoCopy, Occasion, Presence, RecoveredLineage, ServerHeartbeat};
+use crate::transport::{
+    Invitation, InvitationAnswer, Load, NoCopy, Occasion, Presence, RecoveredLineage, ServerHeartbeat,
+};
 use crate::types::{
     AppendOutcome, Ballot, Entry, EntryKind, FirstState, Fitness, Format, GroupId, HealthReport, HostDigest,
-    Incarnation, Lineage, LogTime, MemberChange, Message, NewEntry, Outcome, Position, ServerId, SnapshotMeta, StateDigest, VersionRange,
-    WallTime,
+    Incarnation, Lineage, LogTime, MemberChange, Message, NewEntry, Outcome, Position, ServerId, SnapshotMeta,
+    StateDigest, VersionRange, WallTime,
 };
 
 /// Named frames in hex: magic, layout, kind, reserved, group, metadata length, payload length, CRC, metadata, payload.
@@ -430,7 +432,8 @@ fn messages() -> Vec<(&'static str, PeerMessage)> {
         ("PresenceQuery", PeerMessage::PresenceQuery { number: 9 }),
         ("Presence", PeerMessage::Presence { number: 9, presence: Presence::NotMember(lineage, 4) }),
         ("ForwardChange", {
-            let (request, changes) = (ForwardId { incarnation: 6, number: 9 }, vec![MemberChange::Remove { id: ServerId(3) }]);
+            let (request, changes) =
+                (ForwardId { incarnation: 6, number: 9 }, vec![MemberChange::Remove { id: ServerId(3) }]);
             PeerMessage::ForwardChange { request, changes, timeout: std::time::Duration::from_secs(1) }
         }),
         ("ForwardChangeReply", {

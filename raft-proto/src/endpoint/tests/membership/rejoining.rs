@@ -106,7 +106,7 @@ fn a_member_does_not_discard_its_group() {
     let mut cluster = Cluster::with_a_command();
     for is_accepted in [false, true] {
         cluster.refuses_to_discard(3, is_accepted, "raftctl remove 3 --group 7");
-        cluster.refuses_to_discard(1, is_accepted, "member of group 7");
+        cluster.refuses_to_discard(1, is_accepted, "raftctl remove 1 --group 7");
     }
     cluster.kill(1);
     cluster.kill(2);

@@ -40,7 +40,9 @@ impl Move {
     pub(super) fn possible(server: &Server, leader: Option<&Server>) -> Vec<(ServerId, Self)> {
         let Some(leaver) = server.leaver.filter(|leaver| leaver.id == server.id()) else { return Vec::new() };
         let Some(Server { raft: leader, .. }) = leader else {
-            return Vec::from_iter((leaver.confirmed_at == Some(server.raft.last())).then_some((leaver.id, Self::Discard)));
+            return Vec::from_iter(
+                (leaver.confirmed_at == Some(server.raft.last())).then_some((leaver.id, Self::Discard)),
+            );
         };
 
         let mut moves = Vec::new();

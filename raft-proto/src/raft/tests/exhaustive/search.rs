@@ -208,8 +208,11 @@ impl Search {
             }
 
             let all = state.servers().iter().map(|&number| &self.known.servers[number as usize].server);
-            for leader in all.filter(|other| server.leaver.is_some() && other.raft.is_leader()).map(Some).chain([None]) {
-                actions.extend(Move::possible(server, leader).into_iter().map(|(id, step)| Action::Move(id.0 as u8 - 1, step)));
+            for leader in all.filter(|other| server.leaver.is_some() && other.raft.is_leader()).map(Some).chain([None])
+            {
+                actions.extend(
+                    Move::possible(server, leader).into_iter().map(|(id, step)| Action::Move(id.0 as u8 - 1, step)),
+                );
             }
         }
     }

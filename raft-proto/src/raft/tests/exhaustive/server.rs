@@ -199,7 +199,8 @@ impl Server {
                 let change = |id: ServerId| if leaves(id) { remove(id.0) } else { set_role(id.0, role(id.0)) };
                 let changes: Vec<_> = members.map(|member| change(member.id)).collect();
                 // A server that has returned is not removed again.
-                if self.leaver.is_none() || self.raft.replica.configurations.iter().all(|(_, it)| it.removed.is_empty()) {
+                if self.leaver.is_none() || self.raft.replica.configurations.iter().all(|(_, it)| it.removed.is_empty())
+                {
                     let _ = self.raft.change_members(now, &changes, &BTreeMap::new(), Duration::MAX);
                 }
             }

@@ -25,7 +25,7 @@ public final class MemberChange {
         return new MemberChange(Constants.CHANGE_ADD, id, MemberRole.LEARNER.number, 1, address, null);
     }
 
-    /** Removes a member. Its ID can never be reused. */
+    /** Removes a member. It can be added again as long as it keeps its data directory. */
     public static MemberChange remove(long id) {
         return new MemberChange(Constants.CHANGE_REMOVE, id, 0, 0, null, null);
     }

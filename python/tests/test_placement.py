@@ -1,0 +1,177 @@
+"""Groups that move between servers: placements, discarding, and the raftctl commands for all groups."""
+
+import re
+import shlex
+import subprocess
+import sys
+import threading
+
+import pytest
+import raft_engine
+from cluster import SECONDS, until
+from raft_engine import Placement
+from support import SETTINGS, Journal
+
+GROUPS = (1, 2, 3)
+ACCEPT = "--i-accept-that-data-may-be-lost"
+
+
+class Hosts:
+    """Three servers with the same groups, and an empty fourth one. Each starts whichever groups belong on it."""
+
+    def __init__(self, cluster):
+        self.cluster, self.addresses = cluster, cluster.addresses(4)
+        self.servers, self.groups = {}, {}
+        for id in self.addresses:
+            self.open(id)
+        members = {id: self.addresses[id] for id in (1, 2, 3)}
+        for id in members:
+            for group in GROUPS:
+                self.groups[id, group] = self.servers[id].start_group(Journal(), members, group=group)
+        for group in GROUPS:
+            self.write(1, group)
+
+    def open(self, id, *, follows=True):
+        settings = SETTINGS | {"election_timeout_ms": 500}
+        directory = self.cluster.directory / str(id)
+        server = raft_engine.Server(
+            cluster="test", id=id, data_dir=directory, listen=self.addresses[id], settings=settings
+        )
+        self.servers[id] = self.cluster.enter_context(server)
+        if follows:
+            threading.Thread(target=self.follow, args=(id, server), daemon=True).start()
+
+    def follow(self, id, server):
+        for group, placement in server.watch_placements():
+            if placement in (Placement.STORED, Placement.INVITED):
+                self.groups[id, group] = server.start_group(Journal(), group=group)
+
+    def write(self, id, group):
+        """Apply one command on a server, and return how many the group has applied."""
+        self.wait_for(id, group, Placement.RUNNING)
+
+        def propose():
+            return int(self.groups[id, group].session().propose(b"x", timeout=SECONDS).result)
+
+        return until(propose, "the handle of the new start", despite=(KeyError, raft_engine.NotAppliedError))
+
+    def wait_for(self, id, group, placement):
+        until(lambda: self.servers[id].placements().get(group) == placement, f"{placement} on server {id}")
+
+    def raftctl(self, words, *ids, code=0):
+        addresses = ",".join(self.addresses[id] for id in ids or self.addresses)
+        environment = {"RAFT_CLUSTER": "test", "RAFT_ADDRESS": addresses, "PYTHONPATH": ":".join(sys.path)}
+        command = [sys.executable, "-m", "raft_engine", *shlex.split(words)]
+        options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "cwd": self.cluster.directory}
+        done = subprocess.run(command, env=environment, text=True, **options)
+        assert code in (None, done.returncode), done.stdout
+        return done.stdout
+
+    def members(self, id, group):
+        self.write(id, group)
+        return {member.id: member.address for member in self.groups[id, group].status().members}
+
+
+@pytest.fixture
+def hosts(cluster):
+    return Hosts(cluster)
+
+
+def test_a_removed_server_discards_one_group_and_returns(hosts):
+    with pytest.raises(raft_engine.InvalidRequestError, match="member of group 2"):
+        hosts.servers[3].discard_group(2, timeout=2)
+    hosts.groups[3, 2].snapshot(timeout=SECONDS)
+    hosts.raftctl("remove 3 --group 2")
+    hosts.wait_for(3, 2, Placement.REMOVED)
+
+    hosts.servers[3].discard_group(2, timeout=SECONDS)
+    assert hosts.servers[3].placements() == {1: Placement.RUNNING, 2: Placement.DISCARDED, 3: Placement.RUNNING}
+    until(lambda: not list(hosts.cluster.directory.glob("3/snapshot-2-*")), "the snapshot to be removed")
+
+    hosts.raftctl(f"add 3 {hosts.addresses[3]} --group 2")
+    assert hosts.write(3, 2) == 2
+
+
+def test_one_command_changes_all_groups(hosts):
+    replace = f"add 4 {hosts.addresses[4]} --replace 1 --all-groups"
+    assert hosts.raftctl(f"{replace} --dry-run").count("add server 4, remove server 1") == 3
+    assert hosts.servers[4].placements() == {}
+    assert "[3/3]" in hosts.raftctl(f"{replace} --parallel 2")
+    assert "changed 0 of the 3 groups" in hosts.raftctl(replace)
+
+    hosts.raftctl(f"add 1 {hosts.addresses[1]} --all-groups")
+    hosts.raftctl("remove 2 --all-groups")
+    other = hosts.addresses[3].replace("127.0.0.1", "localhost")
+    hosts.raftctl(f"move 3 {other} --all-groups")
+    for group in GROUPS:
+        assert hosts.members(4, group) == {1: hosts.addresses[1], 3: other, 4: hosts.addresses[4]}
+
+
+def test_a_dead_server_is_drained_and_its_copies_are_discarded_later(hosts):
+    assert "no running server can take over" in hosts.raftctl("drain 3", 1, 2, 3, code=2)
+    hosts.servers[3].close()
+    hosts.raftctl("drain 3")
+    assert all(list(hosts.members(4, group)) == [1, 2, 4] for group in GROUPS)
+
+    hosts.open(3, follows=False)
+    assert hosts.servers[3].placements() == dict.fromkeys(GROUPS, Placement.STORED)
+    hosts.raftctl("drain 3")
+    assert hosts.servers[3].placements() == dict.fromkeys(GROUPS, Placement.DISCARDED)
+
+
+def test_the_advice_after_a_recovery_keeps_the_other_groups(hosts):
+    for server in hosts.servers.values():
+        server.close()
+    last = re.search(r'"last": ?"(\d+:\d+)"', hosts.raftctl("inspect 1 --json"))[1]
+    assert "discard-group 1" in hosts.raftctl(f"recover 1 --id 1 --group 1 --last {last} {ACCEPT}")
+    for id in (1, 2, 3):
+        hosts.open(id)
+
+    for id in (2, 3):
+        hosts.wait_for(id, 1, Placement.SUPERSEDED)
+        assert ACCEPT in hosts.raftctl("discard-group 1", id, code=1)
+
+    def follow_advice():
+        status = hosts.raftctl("status --group 1", 1, 2, 3, code=None)
+        if advised := re.search(r"`raftctl ((?:discard-group 1|add) [^`]+)`", status):
+            hosts.raftctl(advised[1], 1, code=None)
+        return len(hosts.groups[1, 1].status().members) == 3 and "is healthy" in status
+
+    until(follow_advice, "a healthy group", despite=raft_engine.RaftError)
+    assert [hosts.write(3, group) for group in GROUPS] == [2, 2, 2]
+
+
+def test_different_servers_restore_different_groups(hosts):
+    hosts.raftctl("backup all.backup", 1, 2, 3)
+    for id, server in hosts.servers.items():
+        server.close()
+        (hosts.cluster.directory / str(id)).rename(hosts.cluster.directory / f"old-{id}")
+
+    assert "does not contain group 9" in hosts.raftctl("restore all.backup 1 --id 1 --groups 1,9", code=1)
+    hosts.raftctl("restore all.backup 1 --id 1 --groups 1,3")
+    hosts.raftctl("restore all.backup 2 --id 2 --groups 2")
+    hosts.open(1)
+    hosts.open(2)
+    assert [hosts.write(1, 1), hosts.write(2, 2), hosts.write(1, 3)] == [2, 2, 2]
+
+    hosts.raftctl(f"add 1 {hosts.addresses[1]} --all-groups", 1, 2)
+    assert hosts.write(1, 2) == 3
+
+
+def test_named_servers_place_a_group_on_some_of_them(cluster):
+    addresses = dict(zip("abc", cluster.addresses(3).values(), strict=True))
+    initial = ",".join(f"{name}={address}" for name, address in addresses.items())
+    servers = {}
+    for name, address in addresses.items():
+        settings = SETTINGS | {"name": name, "initial_members": initial}
+        server = raft_engine.Server(
+            cluster="test", id=0, data_dir=cluster.directory / name, listen=address, settings=settings
+        )
+        servers[name] = cluster.enter_context(server)
+
+    groups = [servers[name].start_group(Journal(), ["b", "c"], group=5) for name in "bc"]
+    groups[0].read_barrier(timeout=SECONDS)
+    assert {member.address for member in groups[0].status().members} == {addresses["b"], addresses["c"]}
+    assert servers["a"].placements() == {}
+    with pytest.raises(raft_engine.RaftError, match="initial_members"):
+        servers["a"].start_group(Journal(), ["a", "z"], group=6)
