@@ -50,6 +50,10 @@ class Shop(Replicated):
     def place(self, order: object) -> None: ...
 
 
+class Shard(raft_engine.StateMachine):
+    pass
+
+
 class Methods(Replicated):
     """The base class for fragments that consist of methods."""
 

@@ -68,8 +68,8 @@ impl ForwardedChanges {
 
         let is_lost =
             |sent: &mut Sent| cx.now >= sent.gives_up_at || !sent.connections.iter().all(|id| cx.peers.is_open(*id));
-        let lost = Vec::from_iter(self.0.extract_if(.., is_lost).map(|sent| sent.request_id));
-        cx.complete(lost, Outcome::Unknown(Unknown::LeadershipLost));
+        let request_ids = Vec::from_iter(self.0.extract_if(.., is_lost).map(|sent| sent.request_id));
+        cx.complete(request_ids, Outcome::Unknown(Unknown::LeadershipLost));
     }
 
     pub(super) fn end(&mut self, cx: &mut Context<'_>, unknown: Unknown) {
