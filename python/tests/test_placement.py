@@ -158,6 +158,15 @@ def test_different_servers_restore_different_groups(hosts):
     assert hosts.write(1, 2) == 3
 
 
+def test_a_backup_does_not_overlook_a_group_that_has_moved_away(hosts):
+    hosts.raftctl(f"add 4 {hosts.addresses[4]} --group 2")
+    for id in (1, 2, 3):
+        hosts.raftctl(f"remove {id} --group 2")
+        hosts.raftctl("discard-group 2", id)
+    assert "group 2 has moved" in hosts.raftctl("backup some.backup", 1, code=None)
+    hosts.raftctl("backup all.backup", 1, 4)
+
+
 def test_named_servers_place_a_group_on_some_of_them(cluster):
     addresses = dict(zip("abc", cluster.addresses(3).values(), strict=True))
     initial = ",".join(f"{name}={address}" for name, address in addresses.items())

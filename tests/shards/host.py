@@ -74,7 +74,9 @@ def main(id: str, address: str, count: str, initial: str) -> None:
         threading.Thread(target=write, args=(groups, log), daemon=True).start()
         for line in sys.stdin:
             if line == "copies\n":
-                print(*(group for group, state in server.placements().items() if state != Placement.DISCARDED), flush=True)
+                print(
+                    *(group for group, state in server.placements().items() if state != Placement.DISCARDED), flush=True
+                )
             else:
                 print(groups[int(line)].query(b"", timeout=60).decode(), flush=True)
 

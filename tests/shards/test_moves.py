@@ -27,7 +27,9 @@ class Hosts:
 
     def raftctl(self, *words):
         target = ["--cluster", "shards", "--address", ",".join(self.addresses.values()), "--json"]
-        done = subprocess.run([sys.executable, "-m", "raft_engine", *map(str, words), *target], capture_output=True, timeout=5 * SECONDS)
+        done = subprocess.run(
+            [sys.executable, "-m", "raft_engine", *map(str, words), *target], capture_output=True, timeout=5 * SECONDS
+        )
         assert done.returncode == 0, done
         return json.loads(done.stdout)
 

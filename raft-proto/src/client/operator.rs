@@ -241,6 +241,8 @@ pub(crate) enum Stored {
     /// The tombstone of this lineage.
     Deleted(Lineage),
     Log(StoredLog),
+    /// The server has discarded its copy, so the group is on other servers.
+    Moved,
 }
 
 /// A summary of a group's log on one server.

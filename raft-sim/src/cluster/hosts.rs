@@ -595,8 +595,8 @@ impl World {
             .read_snapshot(server, group, file, index)
             .map_err(|why| Violation::new("a restored snapshot is intact", format!("server {server}: {why}")))?;
 
-        // The application-managed state is kept if it is newer, or has the same commands. It has nothing to upgrade.
-        let is_current = with_host && executor.keep_state(&sessions).is_some();
+        // The application-managed state is kept if it is newer, or has the same commands and upgrades.
+        let is_current = with_host && executor.keep_state(&sessions).is_some_and(|kept| kept.upgrade.is_none());
         let with_host = with_host && !is_current;
         self.coverage.current_states_kept += u64::from(is_current);
         let held_wrong = self.states[group].is_wrong(server);

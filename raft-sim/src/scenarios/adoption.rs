@@ -40,7 +40,7 @@ pub(crate) fn adapt_start(
     (server, group): (usize, usize),
     (mode, state, applied): (StartMode, State, Revision),
 ) -> (StartMode, State, Revision) {
-    if (Some(server), group) != (world.profile.adopter, GROUP) {
+    if (Some(server), group) != (world.profile.adopter, GROUP) || moves::has_removed_state(world, server, group) {
         return (mode, state, applied);
     }
 
@@ -48,8 +48,7 @@ pub(crate) fn adapt_start(
         StartMode::Bootstrap { members, settings } => StartMode::Adopt { members, settings },
         other => other,
     };
-    let has_existing = applied == 0 && !moves::has_removed_state(world, server, group);
-    if has_existing { (mode, State::existing(), EXISTING_DATA) } else { (mode, state, applied) }
+    if applied == 0 { (mode, State::existing(), EXISTING_DATA) } else { (mode, state, applied) }
 }
 
 /// Returns the index at which a snapshot of the state at `index` ends. If it is the first snapshot, records its

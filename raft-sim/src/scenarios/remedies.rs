@@ -20,8 +20,9 @@ use crate::cluster::{Checked, Server, World, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::network::MAX_SERVERS;
+use crate::run::features::Feature;
 use crate::run::trace::Kind;
-use crate::scenarios::{administration, adoption, moves, recovery, volumes};
+use crate::scenarios::{administration, adoption, recovery, volumes};
 
 /// How long the operator waits for a leader or a new server.
 pub(crate) const WAIT: Duration = Duration::from_secs(3);
@@ -214,7 +215,7 @@ fn could_be_elected(world: &World, server: usize, group: usize) -> bool {
 fn would_win(world: &World, server: usize, group: usize, runs: &dyn Fn(usize) -> bool) -> bool {
     // A server that has yet to rejoin neither campaigns nor votes for one that is as far behind.
     let has_joined = |server| world.status_of(server, group).is_some_and(|status| status.role != Role::Bootstrapping);
-    let counts = |server| runs(server) && (has_joined(server) || !moves::was_asked_to_discard(world, server, group));
+    let counts = |server| runs(server) && (has_joined(server) || !world.profile.features.has(Feature::Moves));
     let last = |server| Some(world.endpoint(server).filter(|_| counts(server))?.observe(group_id(group))?.last);
     let Some(members) = latest_configuration(world, server, group) else { return false };
     let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= last(server));
@@ -308,7 +309,7 @@ pub(crate) fn remove_own_state(world: &mut World, server: usize, group: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Feature, Options, Reduction};
+    use crate::{Options, Reduction};
 
     #[test]
     fn the_operator_bootstraps_a_lost_group_again() {

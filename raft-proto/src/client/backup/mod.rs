@@ -98,6 +98,12 @@ pub enum IncompleteBackup {
     /// A group that was selected does not exist on any server that responded.
     #[error("no server that responded has group {0}")]
     UnknownGroup(GroupId),
+    /// A group has moved to servers that share no group with those that responded.
+    #[error(
+        "group {0} has moved to servers that the backup has not found: add one of them to the addresses, or leave the \
+         group out"
+    )]
+    Moved(GroupId),
     /// There is nothing to back up.
     #[error("there is nothing to back up, because every group is deleted, omitted or not bootstrapped")]
     Empty,

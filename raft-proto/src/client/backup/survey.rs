@@ -34,6 +34,8 @@ struct Found {
     logs: Vec<(usize, StoredLog)>,
     tombstones: Vec<Lineage>,
     is_omitted: bool,
+    /// Whether a server has discarded its copy.
+    has_moved: bool,
 }
 
 impl Found {
@@ -189,6 +191,7 @@ impl Survey {
             let found = self.groups.entry(group).or_default();
             match stored {
                 Stored::Nothing => {}
+                Stored::Moved => found.has_moved = true,
                 Stored::Omitted => found.is_omitted = true,
                 Stored::Deleted(lineage) => found.tombstones.push(lineage),
                 Stored::Log(log) => found.logs.push((self.servers.len(), log)),
@@ -240,7 +243,8 @@ impl Survey {
                 (Some(latest), _) if is_selected => fetches.push_back(Fetch::new(group, self.sources(found, latest))),
                 (Some(_), _) => absent.omitted.push(group),
                 (None, Some(&lineage)) => absent.deleted.push((group, lineage)),
-                (None, None) if found.is_omitted => absent.omitted.push(group),
+                (None, None) if found.has_moved && is_selected => return Err(IncompleteBackup::Moved(group)),
+                (None, None) if found.is_omitted || found.has_moved => absent.omitted.push(group),
                 (None, None) => {}
             }
         }

@@ -31,6 +31,7 @@ impl Endpoint {
         ids.extend(self.stored.ids_from(from).take(count));
         ids.extend(log.omitted.ids_from(from).take(count));
         ids.extend(log.storage.deleted_from(from, count));
+        ids.extend(log.storage.group_ids().filter(|id| *id >= from && self.is_discarded(*id)).take(count));
 
         let (mut groups, mut members) = (Vec::new(), 0);
         while groups.len() < GROUPS_PER_ANSWER
@@ -51,6 +52,11 @@ impl Endpoint {
     fn stored(&self, id: GroupId) -> Stored {
         if let Some(lineage) = self.shared.log.storage.tombstone(id) {
             return Stored::Deleted(lineage);
+        }
+
+        let storage = &self.shared.log.storage;
+        if storage.floor(id).is_some() && storage.last_index(id) <= crate::types::FIRST_INDEX {
+            return Stored::Moved;
         }
 
         let log = match self.groups.get(id) {
