@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
+import sys
 import tempfile
 import threading
 from typing import Any
@@ -68,16 +69,20 @@ class Host:
 
     def follow_placements(self) -> None:
         for id, placement in self.server.watch_placements():
-            if placement in (Placement.STORED, Placement.INVITED):
-                self.start(id)
-            elif placement == Placement.REMOVED:
-                # The copy stays if no leader confirms the removal. `raftctl rebalance` discards it later.
-                with contextlib.suppress(raft_engine.RaftError):
-                    self.server.discard_group(id)
-            elif placement in (Placement.DISCARDED, Placement.DELETED):
-                with self.changed:
-                    self.shards.pop(id, None)
-                    self.changed.notify_all()
+            try:
+                self.follow(id, placement)
+            except raft_engine.RaftError as error:
+                print(f"shard {id} is {placement.value}, but: {error}", file=sys.stderr)
+
+    def follow(self, id: int, placement: Placement) -> None:
+        if placement in (Placement.STORED, Placement.INVITED):
+            self.start(id)
+        elif placement == Placement.REMOVED:
+            self.server.discard_group(id)
+        elif placement in (Placement.DISCARDED, Placement.DELETED):
+            with self.changed:
+                self.shards.pop(id, None)
+                self.changed.notify_all()
 
     def start(self, id: int, members: dict[int, str] | None = None) -> None:
         with self.changed:

@@ -819,8 +819,8 @@ int32_t raft_server_next_placement(raft_server *server, int64_t timeout_ms, uint
  * Blocking. Discards this server's copy of a group that has removed it. The group need not be started, and can add the
  * server again later. Succeeds at once if the server has no copy.
  *
- * The function returns once the group's leader has confirmed the removal, the log and snapshots are gone, and `destroy`
- * has been called. It is safe to repeat after any outcome.
+ * The function returns once the group's leader has confirmed the removal, the log and snapshots are gone, and
+ * `destroy` has been called. It is safe to repeat after any outcome.
  *
  * Errors: RAFT_ERR_INVALID_STATE (the server is a member, or its copy may be the last one, which only `raftctl
  * discard-group` can discard).

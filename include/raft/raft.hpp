@@ -453,8 +453,8 @@ public:
     }
 
     /// Bootstraps a new group with these members, or resumes the group if it exists in the data directory. Use the same
-    /// arguments on every start. If the server has the `name` and `initial_members` settings, list some of those members
-    /// as `{0, name}`, or leave `members` empty for all of them.
+    /// arguments on every start. If the server has the `name` and `initial_members` settings, list some of those
+    /// members as `{0, name}`, or leave `members` empty for all of them.
     returned<group> bootstrap_group(std::uint64_t id, const std::vector<member> &members,
                                     std::unique_ptr<state_machine> machine, const raft::setting_list &settings = {}) {
         return start_new(detail::starting(id, RAFT_START_BOOTSTRAP), members, std::move(machine), settings);

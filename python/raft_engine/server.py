@@ -199,7 +199,7 @@ class Server(ProcessLocal):
         return started
 
     def placements(self) -> dict[int, Placement]:
-        """Return the groups that this server stores, runs, has been invited to, has discarded or knows to be deleted."""
+        """Return the groups that this server stores, runs, is invited to, has discarded or knows to be deleted."""
         return {group: Placement(name) for group, name in self._native.placements()}
 
     def watch_placements(self) -> Iterator[tuple[int, Placement]]:

@@ -5,6 +5,7 @@ import shlex
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import raft_engine
@@ -117,6 +118,31 @@ def test_a_dead_server_is_drained_and_its_copies_are_discarded_later(hosts):
     assert hosts.servers[3].placements() == dict.fromkeys(GROUPS, Placement.STORED)
     hosts.raftctl("drain 3")
     assert hosts.servers[3].placements() == dict.fromkeys(GROUPS, Placement.DISCARDED)
+    until(lambda: "is healthy" in hosts.raftctl("health", code=None), "health")
+    assert "group 1 has moved" in hosts.raftctl("status", 3, code=3)
+    assert "have no groups" in hosts.raftctl("rebalance", 3, code=3)
+
+
+def test_a_plan_does_not_overlook_a_silent_server_or_a_group_without_a_leader(hosts):
+    hosts.servers[4].close()
+    assert hosts.addresses[4] in hosts.raftctl("rebalance", code=2)
+    hosts.servers[2].close()
+    hosts.servers[3].close()
+    until(lambda: all(hosts.groups[1, group].status().leader is None for group in GROUPS), "the leaders to step down")
+    assert "have no leader, and were not changed: 1, 2, 3" in hosts.raftctl("drain 3", code=3)
+
+
+def test_a_plan_that_another_change_has_overtaken_does_not_shrink_a_group(hosts):
+    hosts.servers[4].close()
+    hosts.open(4, follows=False)
+    with ThreadPoolExecutor() as pool:
+        drain = pool.submit(hosts.raftctl, "drain 3 --parallel 1", code=1)
+        hosts.wait_for(4, 1, Placement.INVITED)
+        hosts.groups[4, 3] = hosts.servers[4].start_group(Journal(), group=3, join=[hosts.addresses[1]])
+        hosts.raftctl(f"add 4 {hosts.addresses[4]} --replace 2 --group 3")
+        threading.Thread(target=hosts.follow, args=(4, hosts.servers[4]), daemon=True).start()
+        assert "someone else has changed its members" in drain.result()
+    assert list(hosts.members(4, 3)) == [1, 3, 4]
 
 
 def test_the_advice_after_a_recovery_keeps_the_other_groups(hosts):
@@ -139,6 +165,24 @@ def test_the_advice_after_a_recovery_keeps_the_other_groups(hosts):
 
     until(follow_advice, "a healthy group", despite=raft_engine.RaftError)
     assert [hosts.write(3, group) for group in GROUPS] == [2, 2, 2]
+
+
+def test_the_old_side_of_a_split_brain_is_discarded(hosts):
+    for server in hosts.servers.values():
+        server.close()
+    last = re.search(r'"last": ?"(\d+:\d+)"', hosts.raftctl("inspect 1 --json"))[1]
+    hosts.raftctl(f"recover 1 --id 1 --group 1 --last {last} {ACCEPT}")
+    for id in (2, 3):
+        hosts.open(id)
+    hosts.write(2, 1)
+    leader = hosts.groups[2, 1].wait_for_leader(SECONDS)
+    hosts.open(1)
+    hosts.write(1, 1)
+
+    for id in (leader, 5 - leader):
+        until(lambda id=id: "has discarded" in hosts.raftctl(f"discard-group 1 {ACCEPT}", id, code=None), "the discard")
+        hosts.raftctl(f"add {id} {hosts.addresses[id]} --group 1", 1)
+    assert hosts.write(3, 1) == 3
 
 
 def test_different_servers_restore_different_groups(hosts):

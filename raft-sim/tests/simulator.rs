@@ -105,6 +105,7 @@ impl Group {
     /// All servers find the bootstrap entry on their disks, and none is ready.
     fn opened() -> Self {
         let view = Observed {
+            floor: Default::default(),
             role: Role::Follower,
             term: 0,
             vote: None,

@@ -108,9 +108,9 @@ pub(crate) struct Target {
     /// Where to allow unencrypted connections, if the cluster has no secret
     #[arg(long, global = true, value_name = "WHERE", value_parser = ["loopback", "anywhere"])]
     pub(crate) plaintext: Option<String>,
-    /// Request timeout. Defaults to 60 for changes, 3600 per group for changes of all groups, 10 for consistency checks and for a backup's member to make
-    /// progress, 5 for keys and locks, and 2 otherwise. By default, commands other than backup wait only briefly for a
-    /// member that its peers have not heard from either
+    /// Request timeout. Defaults to 60 for changes, 3600 per group for changes of all groups, 10 for consistency checks
+    /// and for a backup's member to make progress, 5 for keys and locks, and 2 otherwise. By default, commands other
+    /// than backup wait only briefly for a member that its peers have not heard from either
     #[arg(long, global = true, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) timeout: Option<Duration>,
 }

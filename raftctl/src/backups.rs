@@ -248,6 +248,11 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     let vacancies = groups.iter().flat_map(|group| &group.configuration.vacancies);
     let names = BTreeSet::from_iter(vacancies.filter_map(|vacancy| vacancy.name));
     let mut others = match name {
+        _ if !arguments.groups.is_empty() => {
+            "Start the servers that restore the other groups, and any remaining ones with empty \
+             directories. Add each server to its groups"
+                .into()
+        }
         Some(_) if names.is_empty() => "Start other servers with empty directories and add each one".into(),
         Some(_) => format!(
             "Start {} with empty directories. If the cluster uses a secret or certificates, they join automatically; \

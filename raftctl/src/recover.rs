@@ -77,7 +77,7 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
     let groups = offline::inspect(directory).map(|report| report.groups).unwrap_or_default();
     let configurations = groups.iter().map(|group| &group.configuration).chain([&recovered.recovery.configuration]);
     let new = configurations.map(|configuration| configuration.highest_id().0).fold(0, u64::max).saturating_add(1);
-    let (start, add) = match recovered.recovery.configuration.members.iter().find_map(|member| member.name) {
+    let (start, mut add) = match recovered.recovery.configuration.members.iter().find_map(|member| member.name) {
         Some(name) => (
             format!("Make sure that {name} is listed in `initial_members` on every server. Start this server"),
             "Start the other named servers with empty directories. If the cluster uses a secret or certificates, they \
@@ -92,6 +92,13 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
             ),
         ),
     };
+    if groups.iter().any(|other| other.group != group && !other.needs_recovery) {
+        add = format!(
+            "Keep the directories of the other servers, which other groups may need. Start each of them, and run `raftctl \
+             discard-group {group} --address HOST:PORT --i-accept-that-data-may-be-lost` on it. `raftctl status --group \
+             {group}` then shows how to add it again"
+        );
+    }
 
     let locks = if *holders_gone {
         ""
@@ -134,7 +141,8 @@ pub(crate) fn recover(target: &Target, recovery: &Recovery, output: Output) -> R
          What to do:\n    \
          1. {start} and check your data.\n    \
          2. {add}.\n    \
-         3. Do not start group {group} from the other old directories, where it could continue as the old group.\
+         3. Until this server runs the group, do not start it on the old servers, where it could continue as the old \
+         group.\
          {locks}{warnings}"
     );
 
@@ -180,18 +188,11 @@ fn check_owner(directory: &Path, cluster: Option<&str>, id: Option<u64>) -> Resu
 
 /// Describes how a recovery affects the other groups in the directory.
 fn other_groups(groups: &[GroupReport], recovered: GroupId) -> String {
-    let others: Vec<_> = groups.iter().filter(|group| group.group != recovered).collect();
-    let stopped: Vec<_> = others.iter().filter(|group| group.needs_recovery).map(|group| group.group).collect();
+    let others = groups.iter().filter(|group| group.group != recovered && group.needs_recovery);
+    let stopped = Vec::from_iter(others.map(|group| group.group));
 
-    if others.is_empty() {
+    if stopped.is_empty() {
         String::new()
-    } else if stopped.is_empty() {
-        let others = list(others.iter().take(10).map(|group| group.group));
-        format!(
-            "\n  WARNING: Do not empty the old directories that other groups need, including these: {others}. Instead, \
-             start each of those servers, and run `raftctl discard-group {recovered}` on it. `raftctl status` then shows \
-             how to add it again."
-        )
     } else {
         format!(
             "\n  The directory is a copy, so these groups cannot start on it: {}. Replace this server in those groups. \

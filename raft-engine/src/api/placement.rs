@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_proto::apply::Unknown;
 use raft_proto::client::{OperatorAnswer, OperatorRequest};
-use raft_proto::endpoint::{NotApplied, Outcome};
+use raft_proto::endpoint::Outcome;
 use raft_proto::types::{GroupId, Placement};
 
 use super::server::Server;
@@ -16,8 +16,6 @@ use crate::runtime::submission::Gate;
 
 /// The number of bytes charged to the queue's budget for a request to discard a group.
 const DISCARD_BYTES: usize = 64;
-/// How long to wait before asking again while someone else is discarding the same group.
-const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Server {
     /// Returns the groups that this server stores, runs, has been invited to, has discarded or knows to be deleted,
@@ -29,8 +27,8 @@ impl Server {
     /// Returns a group whose placement this method has not returned yet, or `None` if there is none within `timeout`.
     ///
     /// The first calls return the groups in the data directory. If a placement changes several times between two calls,
-    /// only the latest one is returned. An application that starts each [`Placement::Stored`] and [`Placement::Invited`]
-    /// group therefore needs no list of its own.
+    /// only the latest one is returned. An application that starts each [`Placement::Stored`] and
+    /// [`Placement::Invited`] group therefore needs no list of its own.
     ///
     /// # Errors
     /// Fails if the server is closed, or if called from a callback or a forked child.
@@ -47,29 +45,24 @@ impl Server {
     /// has been dropped. Succeeds at once if the server has no copy.
     ///
     /// # Errors
-    /// Returns [`NotApplied::InvalidState`] if the server is a member, or if its copy may be the last one. Only an
-    /// operator can discard such a copy. The call is safe to repeat after any outcome.
+    /// Returns [`InvalidState`](crate::NotApplied::InvalidState) if the server is a member, or if its copy may be the
+    /// last one. Only an operator can discard such a copy. The call is safe to repeat after any outcome.
     pub fn discard_group(&self, group: GroupId, timeout: Duration) -> Result<(), CallError> {
         self.check_may_block()?;
         let shared = self.shared();
         let deadline = shared.clock.now() + timeout;
 
-        loop {
-            let (timeout, (sender, answer)) = (deadline.since(shared.clock.now()), mpsc::channel());
-            let request = Box::new(OperatorRequest::Discard { is_accepted: false, timeout });
-            shared.submit(&Gate::new(), Input::Operate(group, request, sender), DISCARD_BYTES)?;
+        let (sender, answer) = mpsc::channel();
+        let request = Box::new(OperatorRequest::Discard { is_accepted: false, timeout });
+        shared.submit(&Gate::new(), Input::Operate(group, request, sender), DISCARD_BYTES)?;
 
-            // The endpoint enforces the deadline, except while it is waiting for the disk.
-            match answer.recv_timeout(timeout.saturating_add(Duration::from_secs(1))) {
-                Ok(OperatorAnswer::Ended(Outcome::NotApplied(NotApplied::Busy))) if timeout > BUSY_PAUSE => {
-                    std::thread::sleep(BUSY_PAUSE);
-                }
-                Ok(OperatorAnswer::Ended(Outcome::NotApplied(reason))) => return Err(CallError::NotApplied(reason)),
-                Ok(OperatorAnswer::Ended(Outcome::Unknown(reason))) => return Err(CallError::Unknown(reason)),
-                Ok(_) => break,
-                Err(mpsc::RecvTimeoutError::Timeout) => return Err(CallError::Unknown(Unknown::TimedOut)),
-                Err(mpsc::RecvTimeoutError::Disconnected) => return Err(CallError::Unknown(Unknown::Closed)),
-            }
+        // The endpoint enforces the deadline, unless it is waiting for the disk or for another caller's deadline.
+        match answer.recv_timeout(timeout.saturating_add(Duration::from_secs(1))) {
+            Ok(OperatorAnswer::Ended(Outcome::NotApplied(reason))) => return Err(CallError::NotApplied(reason)),
+            Ok(OperatorAnswer::Ended(Outcome::Unknown(reason))) => return Err(CallError::Unknown(reason)),
+            Ok(_) => {}
+            Err(mpsc::RecvTimeoutError::Timeout) => return Err(CallError::Unknown(Unknown::TimedOut)),
+            Err(mpsc::RecvTimeoutError::Disconnected) => return Err(CallError::Unknown(Unknown::Closed)),
         }
 
         match shared.placements.wait_for_release(group, &shared.clock, deadline) {

@@ -200,7 +200,7 @@ fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRe
     }
 
     let metadata = options.metadata.clone().or((cluster != original).then(Vec::new));
-    let groups = (!options.groups.is_empty()).then(|| options.groups.iter().copied().collect());
+    let groups = (!options.groups.is_empty()).then(|| options.groups.clone());
     let (address, options) = (options.address.clone(), options.recovery);
     let newest_format = crate::config::default_settings().newest_format;
     Ok(RestoreRequest {

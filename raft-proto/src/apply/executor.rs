@@ -703,8 +703,8 @@ impl Executor {
         }
     }
 
-    /// Decides whether application-managed state can stand in for the snapshot of [`Task::Restore`], although that has a
-    /// later revision. `sessions` are those of the snapshot.
+    /// Decides whether application-managed state can stand in for the snapshot of [`Task::Restore`], although that has
+    /// a later revision. `sessions` are those of the snapshot.
     pub fn keep_state(&mut self, sessions: &Sessions) -> Option<KeptState> {
         let Some(Running::Restore(meta)) = &self.running else { return None };
         let may_keep = std::mem::take(&mut self.may_keep_state) && self.applier.included > 0;

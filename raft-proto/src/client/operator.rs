@@ -108,8 +108,8 @@ pub enum OperatorRequest {
     Init { is_allowed: bool },
     /// Lists the server's decisions about the client names that follow `after`. Requires protocol version 3.
     Revocations { after: Option<ClientName> },
-    /// Discards this server's copy of the group, even if it may be the last one if `is_accepted` is set. Completes within
-    /// `timeout`. Requires protocol version 3.
+    /// Discards this server's copy of the group, even if it may be the last one if `is_accepted` is set. Completes
+    /// within `timeout`. Requires protocol version 3.
     Discard {
         is_accepted: bool,
         #[serde(with = "nanoseconds")]
@@ -223,6 +223,11 @@ impl Inventory {
             Stored::Log(log) if log.last.index > FIRST_INDEX => Some((*group, &log.members[..])),
             _ => None,
         })
+    }
+
+    /// The groups on this page that the server has discarded.
+    pub fn discarded_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.iter().filter(|(_, stored)| *stored == Stored::Moved).map(|(group, _)| *group)
     }
 
     /// The groups on this page that were omitted from the backup from which the cluster was restored.

@@ -362,7 +362,6 @@ impl Log {
 
     /// Replaces a group's data with a floor. If the group is loaded, it is unloaded once that is durable.
     pub(super) fn leave(&mut self, group: GroupId, floor: Floor, is_loaded: bool) {
-        self.storage.set_divergence(group, None);
         if is_loaded {
             self.discard(group, Record::Discard { group, floor });
         } else {

@@ -27,6 +27,8 @@ pub struct Observed {
     pub vote: Option<ServerId>,
     /// The current leader, if known.
     pub leader: Option<ServerId>,
+    /// The position that the log must reach before a returning server campaigns.
+    pub floor: Position,
     /// The commit index.
     pub commit: Index,
     /// The last entry delivered to the state machine.
@@ -119,6 +121,7 @@ impl Endpoint {
             term: raft.hard_state().term,
             vote: raft.hard_state().vote,
             leader: raft.leader(),
+            floor: raft.floor(),
             commit: raft.commit_index(),
             delivered: raft.delivered_index(),
             applied: common.machine.applied.index,

@@ -118,8 +118,8 @@ pub(super) struct Progress {
     pub(super) matched: Index,
     /// The next index to send (`nextIndex`). Always greater than `matched`.
     pub(super) next: Index,
-    /// The last request sent before the peer became a member. Replies up to there belong to an earlier membership, whose
-    /// log the peer may have discarded.
+    /// The last request sent before the peer became a member. Replies up to there belong to an earlier membership,
+    /// whose log the peer may have discarded.
     pub(super) added_at_request: u64,
     /// The last request sent before `matched` last advanced. All later requests were sent with knowledge of `matched`.
     pub(super) matched_at_request: u64,

@@ -7,7 +7,7 @@ use raft_proto::types::GroupId;
 
 use super::violation::Violation;
 use crate::cluster::extensions::Rejection;
-use crate::cluster::scheduled::Scheduled;
+use crate::cluster::scheduled::{Due, Scheduled};
 use crate::cluster::{Checked, Phase, World, group_at};
 use crate::exemptions::Exemption;
 use crate::scenarios::{administration, moves, remedies};
@@ -72,6 +72,11 @@ pub(crate) fn started(world: &mut World, server: usize, group: GroupId, result: 
     }
 
     let saved = this.saved[group_at(group)].revision;
+    if reason.to_string().contains("is being discarded") && moves::was_asked_to_discard(world, server, group_at(group))
+    {
+        world.schedule(server, Duration::from_millis(100), Due::StartGroup { group: group_at(group) });
+        return Ok(());
+    }
     if reason == StartRefusal::Superseded(group) && is_left_out(world, server, group_at(group)) {
         return Ok(());
     }

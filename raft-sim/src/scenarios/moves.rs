@@ -1,4 +1,5 @@
-//! Groups that move between servers, and servers that discard their copies and join again (docs/internals/rejoining.md).
+//! Groups that move between servers, and servers that discard their copies and join again
+//! (docs/internals/rejoining.md).
 //!
 //! The operator asks any server to discard a group at any time, and relies on it to refuse. Only for a copy that a
 //! recovery has superseded does the operator accept a loss.
@@ -71,7 +72,6 @@ impl Moves {
         } else {
             invariants.discarded_bootstrap_entry(server);
         }
-        world.states[group].wiped(server);
         world.servers[server].synced_terms[group] = 0;
         self.remove_state(world, (server, group));
         self.with_state.insert((server, group));
@@ -129,6 +129,7 @@ impl Extension for Moves {
     fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
         if let Output::Iteration { .. } = output {
             self.note_removals(world, server);
+            (0..world.profile.groups).for_each(|group| note_new_lineage(world, (server, group)));
             let has_returned = |&(other, group): &Replica| other == server && world.observed(server, group).is_some();
             world.coverage.rejoins += self.away.extract_if(.., has_returned).count() as u64;
         }
@@ -143,6 +144,18 @@ pub(crate) fn was_asked_to_discard(world: &World, server: usize, group: usize) -
 /// Whether an application has ever removed its own state because the group was discarded.
 pub(crate) fn has_removed_state(world: &World, server: usize, group: usize) -> bool {
     world.extensions.get(MOVES).is_some_and(|moves| moves.emptied.contains(&(server, group)))
+}
+
+/// Records that a server that a recovery left out has had no data, and has obtained the group's current lineage.
+fn note_new_lineage(world: &mut World, (server, group): Replica) {
+    let is_current = |server: &usize| !world.invariants[group].was_left_behind(*server);
+    let lineage = |server| world.status_of(server, group)?.lineage;
+    if !is_current(&server)
+        && let Some(own) = lineage(server)
+        && world.leader(group).filter(is_current).and_then(lineage) == Some(own)
+    {
+        world.invariants[group].is_new(server);
+    }
 }
 
 fn is_discarded(world: &World, (server, group): Replica) -> bool {
@@ -176,7 +189,7 @@ fn move_group(world: &mut World, group: usize, server: usize) -> Checked {
     let (id, rng) = (world.id_of(server), &mut world.extensions[MOVES].rng);
     let (old, timeout) = (configuration.members[rng.usize(..configuration.members.len())].id, rng.millis(200..4_000));
 
-    let (role, priority, address) = (MemberRole::Voter, Priority::DEFAULT, operators::address_of(world, server));
+    let (role, priority, address) = (MemberRole::Voter, Priority::DEFAULT, known_address(world, leader, server));
     let add = MemberChange::Add { id, role, priority, address, metadata: Vec::new() };
     let changes = match configuration.member(id) {
         Some(_) => vec![MemberChange::Remove { id }],
@@ -184,6 +197,13 @@ fn move_group(world: &mut World, group: usize, server: usize) -> Checked {
         None => vec![add, MemberChange::Remove { id: old }],
     };
     operators::request_change(world, leader, group, changes, timeout)
+}
+
+/// The address that a leader's other groups have for a server, or else its original one.
+fn known_address(world: &World, leader: usize, server: usize) -> String {
+    let configurations = (0..world.profile.groups).filter_map(|group| world.configuration_of(leader, group));
+    let mut addresses = configurations.filter_map(|it| Some(it.member(world.id_of(server))?.address.clone()));
+    addresses.next().unwrap_or_else(|| volumes::address(world.servers[server].place))
 }
 
 fn discard(world: &mut World, (server, group): Replica) -> Checked {

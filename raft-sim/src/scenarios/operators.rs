@@ -92,7 +92,10 @@ fn draw_change(world: &mut World, configuration: &Configuration) -> MemberChange
         0..6 if !new.is_empty() => {
             let server = new[world.rng.usize(..new.len())];
             let (role, priority) = (role(world), random_priority(world));
-            let address = address_of(world, server);
+            let address = match world.rng.bool() {
+                true => address_of(world, server),
+                false => volumes::address(world.servers[server].place),
+            };
             MemberChange::Add { id: world.id_of(server), role, priority, address, metadata: Vec::new() }
         }
         0..9 => MemberChange::Remove { id: member },
@@ -117,6 +120,6 @@ fn draw_change(world: &mut World, configuration: &Configuration) -> MemberChange
     }
 }
 
-pub(super) fn address_of(world: &mut World, server: usize) -> String {
+fn address_of(world: &mut World, server: usize) -> String {
     format!("s{}:{}", world.servers[server].place, world.rng.u8(1..9))
 }

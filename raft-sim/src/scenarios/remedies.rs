@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Endpoint, Request as EndpointRequest, Role};
+use raft_proto::endpoint::{Endpoint, Request as EndpointRequest};
 use raft_proto::types::{Configuration, FIRST_INDEX, Member, MemberChange, Position};
 
 use crate::checkers::history::Request;
@@ -20,7 +20,6 @@ use crate::cluster::{Checked, Server, World, group_id, server_id};
 use crate::exemptions::Exemption;
 use crate::faults::damage;
 use crate::network::MAX_SERVERS;
-use crate::run::features::Feature;
 use crate::run::trace::Kind;
 use crate::scenarios::{administration, adoption, recovery, volumes};
 
@@ -213,13 +212,12 @@ fn could_be_elected(world: &World, server: usize, group: usize) -> bool {
 
 /// Like [`could_be_elected`], but only the servers that `runs` selects take part in the election.
 fn would_win(world: &World, server: usize, group: usize, runs: &dyn Fn(usize) -> bool) -> bool {
-    // A server that has yet to rejoin neither campaigns nor votes for one that is as far behind.
-    let has_joined = |server| world.status_of(server, group).is_some_and(|status| status.role != Role::Bootstrapping);
-    let counts = |server| runs(server) && (has_joined(server) || !world.profile.features.has(Feature::Moves));
-    let last = |server| Some(world.endpoint(server).filter(|_| counts(server))?.observe(group_id(group))?.last);
+    let observed = |server| world.observed(server, group).filter(|_| runs(server));
+    let last = |server| Some(observed(server)?.last);
     let Some(members) = latest_configuration(world, server, group) else { return false };
-    let votes = |id| last(server_at(id)).is_some_and(|own| Some(own) <= last(server));
-    members.is_voter(world.id_of(server)) && is_quorum(members, votes) && !lacks_a_copy(world, server, group)
+    let votes = |id| observed(server_at(id)).is_some_and(|own| Some(own.last.max(own.floor)) <= last(server));
+    let own = world.id_of(server);
+    members.is_voter(own) && votes(own) && is_quorum(members, votes) && !lacks_a_copy(world, server, group)
 }
 
 /// Whether a full server could be elected, either immediately or after receiving a witness's log.
@@ -309,7 +307,7 @@ pub(crate) fn remove_own_state(world: &mut World, server: usize, group: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Options, Reduction};
+    use crate::{Feature, Options, Reduction};
 
     #[test]
     fn the_operator_bootstraps_a_lost_group_again() {

@@ -22,7 +22,7 @@ use raft_engine::operator::{EventKind, EventReport};
 pub(crate) use self::finding::{Finding, Health};
 pub(crate) use self::group::spare_voters;
 pub(crate) use self::others::without_spare_voters;
-use crate::survey::{QueriedServer, Survey};
+use crate::survey::{Answer, QueriedServer, Survey};
 
 /// The maximum age of a relevant event. A server repeats an event at least every ten minutes while its cause persists.
 const RECENT: Duration = Duration::from_secs(11 * 60);
@@ -44,6 +44,13 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
             waiting.name(),
             survey.group
         ))];
+    }
+
+    let has_left = |answer: &Answer| answer.inactive.discarded.contains(&survey.group);
+    let have_all_responded = survey.answers().count() == survey.servers.len();
+    if survey.configuration.is_none() && have_all_responded && survey.answers().any(|(_, answer)| has_left(answer)) {
+        let cause = format!("group {} has moved to servers that are not at --address", survey.group);
+        return vec![Finding::unavailable("group-not-started", cause).step("Add one of its members to --address.")];
     }
 
     let mut findings = group::findings(survey);
@@ -173,10 +180,14 @@ fn replacement_of_lost(survey: &Survey, old: Option<ServerId>) -> String {
     };
 
     let replace = if is_member { format!(" --replace {old}") } else { String::new() };
+    let has_others =
+        survey.others.iter().filter_map(|other| other.configuration.as_ref()).any(|it| it.member(old).is_some());
+    let all =
+        if has_others { ". To replace it in its other groups too, pass --all-groups instead of --group" } else { "" };
 
     format!(
         "replace server {old}{}: start a new {kind} with ID {new} and an empty directory{join}, then run {} with its \
-         address and the same options as this command. Never reuse ID {old} with a different directory",
+         address and the same options as this command{all}. Never reuse ID {old} with a different directory",
         if survey.leader().is_none() { " once the group has a leader" } else { "" },
         command(survey, format_args!("add {new} HOST:PORT{replace}{metadata}")),
     )

@@ -158,7 +158,8 @@ impl RespondingServer<'_> {
     fn serves_only_other_groups(&self) -> bool {
         let Answer { groups, inactive, is_deleted, .. } = self.answer;
         let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
-        is_outside && !groups.is_empty() && !is_deleted && !inactive.stopped.contains(&self.survey.group)
+        let has_had_groups = !groups.is_empty() || !inactive.discarded.is_empty();
+        is_outside && has_had_groups && !is_deleted && !inactive.stopped.contains(&self.survey.group)
     }
 
     fn not_started(&self) -> Finding {

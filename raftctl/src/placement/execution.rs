@@ -77,6 +77,9 @@ impl Execution<'_> {
                 return Err(Failure::unknown("the change has not finished within --timeout"));
             }
 
+            if step.is_overtaken(&configuration) {
+                return Err(Failure::new("someone else has changed its members in the meantime"));
+            }
             if configuration.change.is_none() && !changes.is_empty() {
                 match self.while_watching(step, || leader.change_members(step.group, changes, left))? {
                     Ok(_) => return Ok(()),
@@ -172,24 +175,10 @@ impl Execution<'_> {
     /// Discards a copy that a move has left behind. The move has succeeded even if this fails.
     fn free(&self, group: GroupId, server: ServerId) {
         let operator = connect(&self.target, &self.layout.servers[&server].address);
-        if let Err(error) = operator.and_then(|mut operator| discard(&mut operator, group, false, DISCARD_TIMEOUT)) {
+        if let Err(error) =
+            operator.and_then(|mut operator| operator.discard_group(group, false, DISCARD_TIMEOUT).map_err(explain))
+        {
             self.output.note(format_args!("server {server} still has a copy of group {group}: {error}"));
-        }
-    }
-}
-
-/// Discards a copy, which the application may be doing at the same time.
-pub(super) fn discard(
-    operator: &mut Operator,
-    group: GroupId,
-    is_accepted: bool,
-    limit: Duration,
-) -> Result<(), Failure> {
-    let began = Instant::now();
-    loop {
-        match operator.discard_group(group, is_accepted, limit) {
-            Err(OperatorError::NotApplied(NotApplied::Busy)) if began.elapsed() < limit => thread::sleep(POLL_INTERVAL),
-            result => return result.map_err(explain),
         }
     }
 }

@@ -30,6 +30,8 @@ pub(super) struct Layout {
     pub(super) servers: BTreeMap<ServerId, Server>,
     /// The groups that have a leader, each with that leader's configuration.
     pub(super) groups: BTreeMap<GroupId, Arc<Configuration>>,
+    /// Why the other addresses in `--address` have not responded.
+    pub(super) errors: Vec<String>,
 }
 
 /// A server, and the status of the groups that it leads.
@@ -96,6 +98,7 @@ impl Layout {
             if are_given && layout.servers.is_empty() {
                 return Err(Failure::unavailable(list(errors)));
             }
+            layout.errors.extend(errors.iter().filter(|_| are_given).map(OperatorError::to_string));
 
             let copies = layout.servers.values().flat_map(|server| server.holdings.groups.values().flatten());
             let unknown = copies.filter(|it| !layout.servers.contains_key(&it.id) && !known.contains(&it.address));
@@ -142,7 +145,7 @@ impl Layout {
         let ids = Some(named(&mut self.members())).filter(|ids| !ids.is_empty());
         match ids.unwrap_or_else(|| named(&mut copies.into_iter()))[..] {
             [id] => Ok(id),
-            [] => Err(format!("no member of any group is named {name}")),
+            [] => Err(format!("no group has a member named {name}. If you have drained that server, it is empty")),
             ref ids => Err(format!("servers {} are all named {name}: specify an ID", list(ids))),
         }
     }

@@ -16,6 +16,7 @@ use self::layout::Layout;
 use self::plan::{Addition, Plan};
 use crate::arguments::{Change, Pacing, Target};
 use crate::changes::connect_to_named;
+use crate::connection::explain;
 use crate::output::{Exit, Failure, Output, list};
 
 /// The default timeout for the change of one group, which may have to transfer a large snapshot.
@@ -27,6 +28,9 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) fn change_all(target: &Target, change: &Change, pacing: Pacing, output: Output) -> Result<Exit, Failure> {
     let limit = target.timeout.unwrap_or(GROUP_TIMEOUT);
     let layout = Layout::read(target, limit, output)?;
+    if layout.groups.is_empty() && layout.leaderless().next().is_none() {
+        return Err(Failure::unavailable("the servers at --address have no groups: add a server that has some"));
+    }
     let plan =
         plan_for(&layout, change).map_err(|reason| Failure::usage(format_args!("nothing was changed: {reason}")))?;
 
@@ -36,6 +40,10 @@ pub(crate) fn change_all(target: &Target, change: &Change, pacing: Pacing, outpu
         return output.finish(&json!({ "steps": steps }), &text);
     }
 
+    layout.errors.iter().for_each(|error| output.note(format_args!("continuing without a server: {error}")));
+    if !steps.is_empty() {
+        output.note(format_args!("changing {} groups, {} at a time", steps.len(), pacing.parallel));
+    }
     execution::run(target, &layout, &plan, (pacing.parallel.get(), limit), output)?;
     if !plan.unreachable.is_empty() {
         return Err(Failure::unavailable(format_args!(
@@ -79,9 +87,12 @@ pub(crate) fn discard_group(
     output: Output,
 ) -> Result<Exit, Failure> {
     let mut operator = connect_to_named(target)?;
-    execution::discard(&mut operator, group, is_accepted, target.timeout.unwrap_or(DISCARD_TIMEOUT))?;
+    let (server, limit) = (operator.server(), target.timeout.unwrap_or(DISCARD_TIMEOUT));
+    operator.discard_group(group, is_accepted, limit).map_err(explain)?;
 
-    let server = operator.server();
-    let text = format!("server {server} has no copy of group {group} now. It can be added to the group again");
+    let text = match operator.inactive_groups(limit).map_err(explain)?.discarded.contains(&group) {
+        true => format!("server {server} has discarded group {group}. It can be added to the group again"),
+        false => format!("nothing was changed, because server {server} does not have group {group}"),
+    };
     output.finish(&json!({ "server": server.0, "group": group.0 }), &text)
 }

@@ -31,7 +31,9 @@ impl Step {
     /// The changes that a configuration does not have yet.
     pub(super) fn remaining(&self, configuration: &Configuration) -> Vec<MemberChange> {
         let is_done = |change: &&MemberChange| match change {
-            MemberChange::Add { id, .. } => configuration.member(*id).is_some(),
+            MemberChange::Add { id, role, .. } => {
+                configuration.member(*id).is_some_and(|it| it.role == *role || it.role == MemberRole::Voter)
+            }
             MemberChange::Remove { id } => !has_place(configuration, *id),
             MemberChange::SetRole { id, role } => configuration.member(*id).is_some_and(|it| it.role == *role),
             MemberChange::SetAddress { id, address } => {
@@ -40,6 +42,11 @@ impl Step {
             _ => unreachable!("a plan has no other changes"),
         };
         self.changes.iter().filter(|change| !is_done(change)).cloned().collect()
+    }
+
+    /// Whether someone else has made only a part of this step. The rest alone could leave the group with fewer members.
+    pub(super) fn is_overtaken(&self, configuration: &Configuration) -> bool {
+        configuration.change.is_none() && ![0, self.changes.len()].contains(&self.remaining(configuration).len())
     }
 
     /// The servers that this step adds, and their addresses.
@@ -240,7 +247,8 @@ fn successor(layout: &Layout, replaced: &Member, id: ServerId) -> Result<MemberC
 
 /// Moves each group of a server to the least loaded server that does not have it yet.
 pub(super) fn drain(layout: &Layout, id: ServerId) -> Result<Plan, String> {
-    if !layout.servers.contains_key(&id) && layout.members().all(|member| member.id != id) {
+    let is_member = layout.members().any(|member| member.id == id) || !unreachable(layout, Some(id)).is_empty();
+    if !layout.servers.contains_key(&id) && !is_member {
         return Err(format!("server {id} is not a member of any group, and is not at --address"));
     }
 
@@ -262,6 +270,9 @@ pub(super) fn drain(layout: &Layout, id: ServerId) -> Result<Plan, String> {
 pub(super) fn rebalance(layout: &Layout) -> Result<Plan, String> {
     if let Some(Member { id, address, .. }) = layout.members().find(|member| !layout.servers.contains_key(&member.id)) {
         return Err(format!("server {id} has not responded at {address}. Start it, or replace or drain it"));
+    }
+    if !layout.errors.is_empty() {
+        return Err(format!("not every server in --address has responded: {}", list(&layout.errors)));
     }
     let mut moves = Moves::new(layout);
     while moves.even_out() {}

@@ -95,6 +95,8 @@ pub struct InactiveGroups {
     pub stopped: Vec<GroupId>,
     /// The groups that were omitted from the backup from which the cluster was restored, sorted by ID.
     pub omitted: Vec<GroupId>,
+    /// The groups that the server has left and discarded, sorted by ID.
+    pub discarded: Vec<GroupId>,
 }
 
 /// The groups of which a server has data.
@@ -183,6 +185,7 @@ impl Operator {
         for page in self.inventory(timeout)? {
             groups.stopped.extend(page.stopped_groups());
             groups.omitted.extend(page.omitted_groups());
+            groups.discarded.extend(page.discarded_groups());
         }
         Ok(groups)
     }

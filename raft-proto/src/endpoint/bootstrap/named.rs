@@ -128,7 +128,8 @@ impl NamedBootstrap {
 
         let promised = cx.log.storage.promised(self.promisee(cx.settings));
         let ballot = match self.ballot(cx) {
-            Some(own) => self.is_initial_member(name).then_some(own),
+            // The promise may need a newer format on disk, which an outsider that has never answered may not support.
+            Some(own) => (self.is_initial_member(name) && self.silent_outsider().is_none()).then_some(own),
             None => promised.filter(|_| name == self.coordinator && cx.log.storage.is_promise_durable()),
         };
         if let Some(ballot) = ballot {
@@ -136,14 +137,22 @@ impl NamedBootstrap {
         }
     }
 
+    /// An outsider that has never responded to this coordinator.
+    fn silent_outsider(&self) -> Option<ServerName> {
+        let mut names = self.outsiders.iter().map(|outsider| outsider.name);
+        names.find(|name| self.me == self.coordinator && !self.absent.contains_key(name))
+    }
+
     /// Coordinator only: handles a peer's report of what it knows about the group.
-    pub(crate) fn on_presence(&mut self, now: Time, peer: &Peer, presence: &Presence) {
+    pub(crate) fn on_presence(&mut self, cx: &mut Context<'_>, peer: &Peer, presence: &Presence) {
         let Some(name) = peer.name else { return };
         if self.is_initial_member(name) {
             self.has_cluster |= matches!(presence, Presence::Absent { has_cluster: true, .. });
         } else if self.outsiders.iter().any(|outsider| outsider.name == name) {
             let is_absent = matches!(presence, Presence::Absent { is_bootstrapping: false, .. });
-            self.absent.insert(name, is_absent.then_some(now));
+            if self.absent.insert(name, is_absent.then_some(cx.now)).is_none() && self.silent_outsider().is_none() {
+                cx.peers.ids().into_iter().for_each(|to| self.introduce(cx, to));
+            }
         }
     }
 
@@ -241,6 +250,8 @@ impl NamedBootstrap {
             format!("{} is a witness, so its name must not sort first among the group's members", self.coordinator)
         } else if let Some((name, _)) = self.absent.iter().find(|(_, since)| since.is_none()) {
             format!("{name} has or has had a group with this ID, or was started with other members for it")
+        } else if let Some(name) = self.silent_outsider().filter(|_| missing.is_empty()) {
+            format!("{name} has not confirmed that the group is new. If it runs an older release, upgrade it")
         } else if missing.is_empty() {
             "not all initial members have started the group, or they cannot reach this server at the address in their \
              `initial_members`"

@@ -57,7 +57,7 @@ pub(crate) struct Joining {
     /// The addresses at which this server looks for the group.
     contacts: Vec<String>,
     /// Set on an initial member until it has a bootstrap entry.
-    named: Option<NamedBootstrap>,
+    named: Option<Box<NamedBootstrap>>,
     /// The servers that have reported that the group exists, and have not abandoned it since. While there is one, this
     /// server does not participate in a bootstrap.
     holders: BTreeSet<ServerId>,
@@ -342,7 +342,7 @@ impl Bootstrap {
     /// Handles an initial member's report of what it knows about a group that this named server is placing.
     pub(crate) fn on_presence(&mut self, cx: &mut Context<'_>, peer: &Peer, presence: &Presence) {
         if let Self::Joining(Joining { named: Some(named), .. }) = self {
-            named.on_presence(cx.now, peer, presence);
+            named.on_presence(cx, peer, presence);
             self.bootstrap_if_ready(cx);
         }
     }
@@ -549,6 +549,7 @@ impl Bootstrap {
 impl Joining {
     /// `named` is set if this server is an initial member of the group.
     pub(crate) fn new(contacts: Vec<String>, named: Option<NamedBootstrap>) -> Self {
+        let named = named.map(Box::new);
         Self { entry: None, refusal: None, contacts, named, holders: BTreeSet::new(), agreed: None, invitation: None }
     }
 
@@ -576,7 +577,7 @@ impl Joining {
 
     /// This initial member's bootstrap state, unless it knows that the group exists.
     fn named(&self) -> Option<&NamedBootstrap> {
-        self.named.as_ref().filter(|_| self.holders.is_empty())
+        self.named.as_deref().filter(|_| self.holders.is_empty())
     }
 
     /// Creates the bootstrap entry if this server is the bootstrap coordinator and all other initial members are empty.
@@ -607,8 +608,8 @@ impl Joining {
 }
 
 /// Adds the origin to a new bootstrap entry, given the other members' `offers`, and checks that all of them can run the
-/// group. Returns `None` if the group has to wait for an operator to create the cluster. `has_cluster` means that another
-/// of its members already belongs to one.
+/// group. Returns `None` if the group has to wait for an operator to create the cluster. `has_cluster` means that
+/// another of its members already belongs to one.
 fn complete(
     cx: &mut Context<'_>,
     payload: BootstrapEntry,

@@ -23,7 +23,7 @@ fn unstarted_log(group: &StoredGroup) -> StoredLog {
 
 impl Endpoint {
     /// Returns the page that starts at `from`.
-    pub(super) fn inventory(&self, from: GroupId) -> Inventory {
+    pub(super) fn inventory(&self, from: GroupId, knows_moved: bool) -> Inventory {
         // One more than fits on a page, to find where the next one starts.
         let (count, log) = (GROUPS_PER_ANSWER + 1, &self.shared.log);
         let mut ids = BTreeSet::new();
@@ -38,7 +38,8 @@ impl Endpoint {
             && members < MEMBERS_PER_ANSWER
             && let Some(id) = ids.pop_first()
         {
-            let stored = self.stored(id);
+            let stored =
+                Some(self.stored(id)).filter(|it| knows_moved || *it != Stored::Moved).unwrap_or(Stored::Nothing);
             if let Stored::Log(log) = &stored {
                 members += log.members.len();
             }

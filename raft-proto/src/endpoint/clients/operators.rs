@@ -136,7 +136,10 @@ impl Endpoint {
             OperatorRequest::Init { is_allowed } => self.init(now, is_allowed),
             OperatorRequest::Revocations { after } => OperatorAnswer::Revocations(self.revocations.page(after)),
             OperatorRequest::Health => OperatorAnswer::Health(self.health()),
-            OperatorRequest::Inventory { from } => OperatorAnswer::Inventory(self.inventory(from)),
+            OperatorRequest::Inventory { from } => {
+                let version = self.clients.connections.get(&caller.connection).map(|connection| connection.version);
+                OperatorAnswer::Inventory(self.inventory(from, version.is_none_or(|version| version >= 3)))
+            }
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
             OperatorRequest::Discard { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupStopped),
             _ if self.is_deleted(group) => refused(NotApplied::Deleted),

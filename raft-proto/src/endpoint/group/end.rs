@@ -65,13 +65,13 @@ impl Group {
     }
 
     /// Stops the group, whose data the caller then discards (`../lifecycle/discard.rs`).
-    pub(crate) fn stop_to_discard(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
+    pub(crate) fn stop_to_discard(&mut self, cx: &mut Context<'_>, request_ids: &[RequestId]) {
         let (group, cause) = (cx.id(), StopCause::Discarded(cx.id()));
         if cx.common.raft().is_some_and(|raft| raft.removed().is_none()) {
             cx.host_event(HostEvent::GroupStopped { group, reason: cause.to_string() });
         }
         self.stop(cx, cause);
-        cx.common.life.await_unloading(request_id);
+        request_ids.iter().for_each(|&request_id| _ = cx.common.life.await_unloading(request_id));
     }
 
     /// Deletes the group once the deletion entry of `lineage` is committed (`../lifecycle/deletion.rs`).

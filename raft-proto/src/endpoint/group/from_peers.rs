@@ -60,7 +60,10 @@ impl Group {
                 if lineage.is_none() {
                     self.bootstrap.on_peer_is_empty(cx, from);
                 }
-                let is_counted = replacement::on_request(cx, &peer, lineage.is_none());
+                // A returning server needs the group in order to accept its invitation, and is added only after that.
+                let is_removed = cx.common.raft().is_some_and(|raft| raft.configuration().removed.contains(&from));
+                let is_returning = is_removed && self.membership.awaited().any(|id| id == from);
+                let is_counted = is_returning || replacement::on_request(cx, &peer, lineage.is_none());
                 if is_counted && lineage.is_none() {
                     // A server that has discarded the group needs a floor after its earlier removal.
                     invitations::invite(cx, from, Occasion::Reminder);

@@ -2,8 +2,8 @@
 //!
 //! Raft decides which configuration changes are valid. This module adds a rule that Raft cannot enforce: a leader does
 //! not append anything about a new server until a handshake has identified the data directory at its address. The entry
-//! then permanently binds the server ID to that directory. A server that returns to the group must also have accepted an
-//! invitation (`invitations.rs`).
+//! then permanently binds the server ID to that directory. A server that returns to the group must also have accepted
+//! an invitation (`invitations.rs`).
 
 use std::time::Duration;
 
@@ -71,6 +71,19 @@ fn added(changes: &[MemberChange]) -> impl Iterator<Item = (ServerId, &str)> {
     changes.iter().filter_map(|change| match change {
         MemberChange::Add { id, address, .. } => Some((*id, address.as_str())),
         _ => None,
+    })
+}
+
+/// Refuses a second address for a server that some group is connected to. All groups share that connection, so the new
+/// address would never be tried, and a mistake in it would later affect all of them.
+fn check_known_address(cx: &Context<'_>, id: ServerId, address: &str) -> Result<(), NotApplied> {
+    let is_in_use = cx.peers.peer(id).is_some() && cx.peers.identities.bound(id).is_some();
+    let known = cx.peers.address_of(id).filter(|_| is_in_use && !cx.settings.peer_addresses.contains_key(&id));
+    known.filter(|known| known != address).map_or(Ok(()), |known| {
+        Err(NotApplied::InvalidState(format!(
+            "server {id} is connected at {known}, not at {address}: add it with that address. To change the address, \
+             run `raftctl move {id} HOST:PORT --all-groups` afterward"
+        )))
     })
 }
 
@@ -149,6 +162,7 @@ impl Membership {
             .check_open()
             .and_then(|()| check(&changes))
             .and_then(|()| cx.ask(|raft| unless_not_ready(raft.check_change(now, &changes))).map(drop))
+            .and_then(|()| added(&changes).try_for_each(|(id, address)| check_known_address(cx, id, address)))
             .and_then(|()| if self.is_busy() { Err(NotApplied::Busy) } else { Ok(()) });
         if let Err(refusal) = checked {
             return cx.refuse([request_id], refusal);

@@ -4,7 +4,7 @@
 //!    has everything that the group has committed, so this copy is not the last one.
 //! 2. The server stops the group, and replaces its log and snapshots with a floor (`raft/rejoining.rs`).
 //!
-//! An operator can stand in for the confirmation if the server's own log shows that it was removed, or if the group
+//! An operator can stand in for the confirmation if the server knows that its removal is committed, or if the group
 //! continues in another lineage.
 //!
 //! Architecture invariant: a server that has discarded a group never helps to bootstrap it. It takes the bootstrap
@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::endpoint::Endpoint;
+use crate::endpoint::context::Bootstrapped;
 use crate::endpoint::event::Effect;
 use crate::endpoint::settings::MemberSpec;
 use crate::raft::ConfirmedRemoval;
@@ -27,12 +28,14 @@ const CONFIRM: &str = "`raftctl discard-group` with --i-accept-that-data-may-be-
 /// The maximum number of servers that one request dials.
 const MAX_ASKED: usize = 512;
 
-/// A request that is waiting for a leader's confirmation.
-#[derive(Debug)]
+/// The requests for one group that are waiting for a leader's confirmation.
+#[derive(Debug, Default)]
 struct Asking {
-    request_id: RequestId,
+    request_ids: Vec<RequestId>,
     /// Whether an operator has accepted the loss of a last copy.
     is_accepted: bool,
+    /// Whether a leader of this copy's lineage has reported that the server is a member.
+    is_member: bool,
     deadline: Time,
     ask_at: Time,
     /// The number of the current question, and where the log ended when it was first asked.
@@ -45,8 +48,8 @@ struct Asking {
 #[derive(Debug, Default)]
 pub(crate) struct Discards {
     asking: BTreeMap<GroupId, Asking>,
-    /// The groups that were not loaded, and whose record is not durable yet.
-    writing: BTreeMap<GroupId, RequestId>,
+    /// The requests for groups that were not loaded, and whose record is not durable yet.
+    writing: BTreeMap<GroupId, Vec<RequestId>>,
     questions: u64,
 }
 
@@ -70,7 +73,7 @@ struct Copy {
     /// The members of the latest configuration.
     members: Vec<Member>,
     is_superseded: bool,
-    /// Whether the server has been told of its removal, or its latest configuration does not list it.
+    /// Whether the server knows that its removal is committed.
     is_removed: bool,
     is_unloading: bool,
 }
@@ -93,19 +96,22 @@ impl Endpoint {
                 floor: slot.common.floor,
                 members: configuration.members.clone(),
                 is_superseded: life.is_superseded(),
-                is_removed: group.raft.removed().is_some() || configuration.member(me).is_none(),
+                is_removed: group.raft.removed().is_some(),
                 is_unloading: life.is_unloading(),
             });
         }
 
-        let group = self.stored.get(id)?;
+        let (group, floor) = (self.stored.get(id)?, self.shared.log.storage.floor(id));
+        let committed = Floor::in_lineage(floor, group.encoded_lineage()).index + 1..=group.log.commit;
+        let latest = group.decoded.as_ref().ok().map(|decoded| decoded.latest());
         Some(Copy {
             lineage: group.encoded_lineage(),
             last: group.log.last,
-            floor: self.shared.log.storage.floor(id),
+            floor,
             members: group.members().to_vec(),
             is_superseded: group.standing() == Standing::Superseded,
-            is_removed: group.decoded.is_ok() && group.members().iter().all(|member| member.id != me),
+            is_removed: latest
+                .is_some_and(|(index, members)| committed.contains(index) && members.removed.contains(&me)),
             is_unloading: false,
         })
     }
@@ -113,24 +119,25 @@ impl Endpoint {
     /// Handles a request to discard a group. It succeeds at once if there is no copy.
     pub(crate) fn discard(&mut self, now: Time, id: GroupId, request_id: RequestId, is_accepted: bool, deadline: Time) {
         let storage = &self.shared.log.storage;
-        let refusal = if !self.shared.server.is_running() {
-            NotApplied::Stopped
-        } else if self.discards.asking.contains_key(&id) || storage.is_discarding(id) {
-            NotApplied::Busy
+        if !self.shared.server.is_running() {
+            self.complete(id, vec![request_id], Outcome::NotApplied(NotApplied::Stopped));
+        } else if storage.is_discarding(id) {
+            let is_loaded = self.is_started(id);
+            self.with_group(now, id, |_, cx| _ = cx.common.life.await_unloading(request_id));
+            if !is_loaded {
+                self.discards.writing.entry(id).or_default().push(request_id);
+            }
         } else if storage.format() < Format::THIRD && storage.last_index(id) > 0 {
-            NotApplied::InvalidState(
-                "discarding a group would prevent a downgrade of this server. Run `raftctl upgrade` for one of its \
-                 other groups first. If it has no other group, delete its data directory instead"
-                    .into(),
-            )
+            let reason = "discarding a group would prevent a downgrade of this server. Run `raftctl upgrade` for one of its \
+                          other groups first. If it has no other group, delete its data directory instead";
+            self.complete(id, vec![request_id], Outcome::NotApplied(NotApplied::InvalidState(reason.into())));
         } else {
-            let (question, servers) = (None, BTreeSet::new());
-            self.discards
-                .asking
-                .insert(id, Asking { request_id, is_accepted, deadline, ask_at: now, question, servers });
-            return;
-        };
-        self.complete(id, vec![request_id], Outcome::NotApplied(refusal));
+            // The application and an operator often ask at the same time.
+            let asking = self.discards.asking.entry(id).or_default();
+            asking.request_ids.push(request_id);
+            asking.is_accepted |= is_accepted;
+            (asking.deadline, asking.ask_at) = (asking.deadline.max(deadline), now);
+        }
     }
 
     /// Disregards the answers to earlier questions, because a leader is about to add this server.
@@ -153,15 +160,15 @@ impl Endpoint {
     pub(crate) fn finish_discards(&mut self) {
         let (storage, is_running) = (&self.shared.log.storage, self.shared.server.is_running());
         let finished = self.discards.writing.extract_if(.., |id, _| !is_running || !storage.is_discarding(*id));
-        for (id, request_id) in Vec::from_iter(finished) {
+        for (id, request_ids) in Vec::from_iter(finished) {
             let outcome = if is_running { Outcome::GroupStopped } else { Outcome::Unknown(Unknown::Stopped) };
             self.shared.effects.push(Effect::Placed { group: id });
-            self.complete(id, vec![request_id], outcome);
+            self.complete(id, request_ids, outcome);
         }
     }
 
     fn advance_discard(&mut self, now: Time, id: GroupId) {
-        let Asking { is_accepted, deadline, .. } = self.discards.asking[&id];
+        let Asking { is_accepted, is_member, deadline, .. } = self.discards.asking[&id];
         if !self.shared.server.is_running() {
             return self.end_discard(id, Outcome::NotApplied(NotApplied::Stopped));
         }
@@ -171,10 +178,14 @@ impl Endpoint {
             self.carry_out_discard(now, id, &copy);
         } else if copy.is_superseded && !is_accepted {
             self.refuse_discard(id, only_copy_of_some_commands(id));
-        } else if self.groups.active(id).is_some_and(|group| group.raft.has_settled_members()) && !copy.is_removed {
-            self.refuse_as_member(id);
         } else if now < deadline {
             self.ask_for_confirmation(now, id, &copy);
+            let leads = |group: &Bootstrapped| group.raft.has_settled_members() && !copy.is_removed;
+            if self.groups.active(id).is_some_and(leads) {
+                self.note_membership(now, id);
+            }
+        } else if is_member {
+            self.refuse_as_member(id);
         } else if copy.is_removed {
             let reason = format!(
                 "no leader of group {id} has responded, so this may be its last copy. Start the group's members, or \
@@ -238,7 +249,7 @@ impl Endpoint {
                     self.refuse_discard(id, only_copy_of_some_commands(id));
                 }
             }
-            Presence::Member(_) => self.refuse_as_member(id),
+            Presence::Member(_) => self.note_membership(now, id),
             Presence::NotMember(_, term) => {
                 if (ConfirmedRemoval { term }).covers(copy.last) {
                     self.carry_out_discard(now, id, &copy);
@@ -248,19 +259,31 @@ impl Endpoint {
     }
 
     fn carry_out_discard(&mut self, now: Time, id: GroupId, copy: &Copy) {
-        let Some(Asking { request_id, .. }) = self.discards.asking.remove(&id) else { return };
-        self.with_group(now, id, |group, cx| group.stop_to_discard(cx, request_id));
+        let Some(Asking { request_ids, .. }) = self.discards.asking.remove(&id) else { return };
+        self.with_group(now, id, |group, cx| group.stop_to_discard(cx, &request_ids));
 
         let position = copy.last.max(Floor::in_lineage(copy.floor, copy.lineage));
         let (floor, is_loaded) = (Floor { lineage: copy.lineage, position }, self.is_started(id));
         self.shared.log.leave(id, floor, is_loaded);
         if !is_loaded {
             self.stored.0.remove(&id);
-            self.discards.writing.insert(id, request_id);
+            self.discards.writing.entry(id).or_default().extend(request_ids);
         }
 
         self.shared.peers.choose_again();
         self.shared.peers.disown_to_all(id, &PeerMessage::NotStored, &mut self.shared.effects);
+    }
+
+    /// Refuses a request because the server is a member. After a recovery, the old group may have a leader too, so an
+    /// operator's request first waits briefly for the leader of another lineage.
+    fn note_membership(&mut self, now: Time, id: GroupId) {
+        match self.discards.asking.get_mut(&id).filter(|asking| asking.is_accepted) {
+            Some(asking) => {
+                asking.is_member = true;
+                asking.deadline = asking.deadline.min(now + self.shared.settings.election_timeout * 2);
+            }
+            None => self.refuse_as_member(id),
+        }
     }
 
     fn refuse_as_member(&mut self, id: GroupId) {
@@ -277,9 +300,9 @@ impl Endpoint {
     }
 
     fn end_discard(&mut self, id: GroupId, outcome: Outcome) {
-        let request_ids = self.discards.asking.remove(&id).map(|asking| asking.request_id);
+        let request_ids = self.discards.asking.remove(&id).map(|asking| asking.request_ids);
         self.shared.peers.choose_again();
-        self.complete(id, Vec::from_iter(request_ids), outcome);
+        self.complete(id, request_ids.unwrap_or_default(), outcome);
     }
 }
 

@@ -174,7 +174,8 @@ impl Endpoint {
         }
 
         let has_had_group = log.storage.last_index(id) > 0 || self.is_discarded(id);
-        if has_had_group || self.placements.is_invited(id) || self.bootstraps_no_group.is_some() {
+        let is_omitted = log.check_not_omitted(&self.shared.settings, id).is_err();
+        if has_had_group || is_omitted || self.placements.is_invited(id) || self.bootstraps_no_group.is_some() {
             return Presence::Known { leader: None };
         }
         let is_bootstrapping = slot.is_some_and(|slot| Bootstrap::chooses_members(&slot.group.bootstrap));

@@ -44,7 +44,8 @@ impl Endpoint {
         let bootstrapped = self.groups.remove(id).and_then(|common| common.bootstrapped);
         let Some(mut stored) = self.shared.log.storage.stored_group(id).filter(|_| !is_deleted) else { return };
         if stored.bootstrap_entry.is_none() {
-            // The directories listed in an abandoned or discarded log no longer own their IDs, unless another group says so.
+            // The directories listed in an abandoned or discarded log no longer own their IDs, unless another group
+            // says so.
             for member in bootstrapped.iter().flat_map(|group| &group.raft.configuration().members) {
                 self.shared.peers.identities.unbind(member.id);
             }

@@ -206,7 +206,7 @@ impl<'a> Restore<'a> {
             let known = Vec::from_iter(known).join(", ");
             return Err(format!(
                 "the servers of group {group} in the backup are {known}: specify one of them, or provide the address \
-                 of this server"
+                 of this server (raftctl: --member-address)"
             ));
         };
 

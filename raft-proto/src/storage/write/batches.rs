@@ -393,6 +393,7 @@ impl Storage {
             }
             self.groups.remove(&group);
             self.remove_snapshots(group);
+            self.set_divergence(group, None);
         }
 
         if !self.is_ready && write.through >= RecordNumber(1) {

@@ -75,7 +75,9 @@ fn a_removed_server_discards_one_group_and_joins_it_again() {
     for round in 0..3 {
         cluster.changes(1, vec![removal(3)]);
         assert_eq!(cluster.placement(3), Some(Placement::Removed));
+        let concurrent = cluster.submit_with_timeout(3, Request::Discard { is_accepted: false }, 1_000);
         assert_eq!(cluster.discard(3, false), DISCARDED);
+        assert_eq!(cluster.result_of(3, concurrent), Some(&DISCARDED));
         assert_eq!((cluster.placement(3), cluster.files_of(3, "snapshot-7-")), (Some(Placement::Discarded), 0));
 
         cluster.assert_applies(1, b"away", 100);
@@ -122,6 +124,18 @@ fn a_copy_that_may_be_the_last_needs_confirmation() {
     cluster.kill(2);
     cluster.refuses_to_discard(3, false, "may be its last copy");
     assert_eq!(cluster.discard(3, true), DISCARDED);
+}
+
+#[test]
+fn an_operator_cannot_discard_a_server_whose_vote_is_still_needed() {
+    let mut cluster = Cluster::with_a_command();
+    cluster.changes(1, vec![removal(3)]);
+    cluster.submit(1, removal_of(1));
+    while cluster.status(1).configuration.is_some_and(|it| it.member(ServerId(1)).is_some()) {
+        assert!(cluster.deliver_one(), "the change has stalled");
+    }
+    cluster.kill(2);
+    cluster.refuses_to_discard(1, true, "as far as it knows");
 }
 
 #[test]
@@ -201,6 +215,29 @@ fn a_superseded_copy_is_discarded_and_replaced_with_the_recovered_group() {
     }
     cluster.kill(1);
     cluster.wait_for_leader();
+}
+
+#[test]
+fn a_server_is_not_added_under_a_second_address() {
+    let mut cluster = Cluster::with_a_command();
+    cluster.changes(1, vec![removal(3)]);
+    let (role, priority, address) = (MemberRole::Voter, Priority::DEFAULT, "host:9".into());
+    let changes = vec![MemberChange::Add { id: ServerId(3), role, priority, address, metadata: Vec::new() }];
+    let end = format!("{:?}", cluster.finish(1, Request::ChangeMembers { changes }));
+    assert!(end.contains("connected at host:3, not at host:9"), "{end}");
+}
+
+#[test]
+fn a_named_server_returns_to_a_group_that_it_has_discarded() {
+    let mut cluster = Cluster::with_named_servers(3);
+    cluster.assert_applies(1, b"first", 100);
+    cluster.changes(1, vec![removal(3)]);
+    assert_eq!(cluster.discard(3, false), DISCARDED);
+    cluster.start_group(3, GROUP, StartMode::Restart);
+
+    let (role, priority, address) = (MemberRole::Voter, Priority::DEFAULT, "shop-3:1".into());
+    cluster.changes(1, vec![MemberChange::Add { id: ServerId(3), role, priority, address, metadata: Vec::new() }]);
+    assert_eq!(cluster.applied(3), [b"first"]);
 }
 
 #[test]

@@ -112,7 +112,8 @@ const MOVE: Bounds = Bounds { index: 8, ..SMALL };
 fn rejoining_a_member_has_missed_the_removal() {
     let mut servers = before_leaving(2, &[1, 2, 3], &[1]);
     settle(&mut servers, Event::Change, &[3]);
-    explore("a member has missed the removal", Bounds { index: 6, crashes: 1, ..MOVE }, servers);
+    explore("a member has missed the removal", Bounds { index: 5, in_flight: 1, ..MOVE }, servers.clone());
+    explore("a member has missed the removal and the return", Bounds { crashes: 1, ..MOVE }, servers);
 }
 
 /// The configuration in the bootstrap entry makes server 1 a quorum by itself.
