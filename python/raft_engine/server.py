@@ -46,7 +46,9 @@ def _initial_members(given: Mapping[int, str] | Iterable[Member] | Iterable[str]
         if not isinstance(row, str):
             return row
         if ":" in row:
-            raise TypeError(f"members must be a dict of addresses by ID, or a list of names, but it contains {row!r}")
+            raise TypeError(
+                f"members must be a dict of addresses by ID or a list of `Member` or of names, not of {row!r}"
+            )
         return Member(0, row)
 
     return to_members([member(row) for row in given])

@@ -88,7 +88,11 @@ def test_a_server_joins_and_another_one_leaves(group):
     group.start(3)
     group.nodes[3].read_barrier(raft_engine.at_least(revision), SECONDS)
     assert group.machines[3].applied == [b"a", b"b", b"c", b"d"]
-    group.assert_rejected(AddMember(gone, group.addresses[4]))  # IDs are never reused.
+
+    # So does one that was removed, once it is added again.
+    group.start(gone)
+    group.change(AddMember(gone, group.addresses[gone]))
+    until(lambda: group.machines[gone].applied == [b"a", b"b", b"c", b"d"], "the returning server to catch up")
 
 
 def test_a_leadership_transfer_loses_no_commands(group):

@@ -12,7 +12,7 @@ use crate::connection::{connect, explain};
 use crate::output::{Exit, Failure, Output, check_result_name, list, with_names};
 use crate::status::answered;
 use crate::survey::{Scope, credentials, timeout};
-use crate::{abandon, init, placement};
+use crate::{abandon, init};
 
 /// The default timeout for a change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,10 +20,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<Exit, Failure> {
-    if let Some(pacing) = change.pacing() {
-        return placement::change_all(target, &change, pacing, output);
-    }
-
     let group = GroupId(target.group);
     let limit = target.timeout.unwrap_or(CHANGE_TIMEOUT);
     let change_members = |changes, text: String| {
@@ -108,8 +104,9 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         Change::AbandonGroup { id, is_accepted } => {
             abandon::abandon_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
         }
-        Change::DiscardGroup { id, is_accepted } => placement::discard_group(target, GroupId(id), is_accepted, output),
-        Change::Drain { .. } | Change::Rebalance { .. } => unreachable!("these apply to all groups"),
+        Change::Drain { .. } | Change::Rebalance { .. } | Change::DiscardGroup { .. } => {
+            unreachable!("see `placement`")
+        }
         Change::DeleteGroup { id, is_accepted } => {
             delete_group(&Target { group: id, ..target.clone() }, is_accepted, limit, output)
         }

@@ -94,7 +94,13 @@ fn execute(Arguments { command, target, .. }: Arguments, output: Output) -> Resu
         Command::Metrics => reports::metrics(&target, output),
         Command::Settings => reports::settings(&target, output),
         Command::Bundle { file, with_messages } => bundle::bundle(&target, file.as_deref(), with_messages, output),
-        Command::Change(change) => changes::change(&target, change, output),
+        Command::Change(arguments::Change::DiscardGroup { id, is_accepted }) => {
+            placement::discard_group(&target, raft_engine::GroupId(id), is_accepted, output)
+        }
+        Command::Change(change) => match change.pacing() {
+            Some(pacing) => placement::change_all(&target, &change, pacing, output),
+            None => changes::change(&target, change, output),
+        },
         Command::Backup(backup) => backups::backup(&target, &backup, output),
         Command::Restore(restore) => backups::restore(&target, &restore, output),
         Command::Verify { directories } if directories.iter().any(|path| backups::is_backup(path)) => {

@@ -16,7 +16,7 @@ const PROTO: &[&str] = &[
 ];
 const RAFTCTL: &[&str] = &[
     "bundle convert view witness",
-    "backups reports",
+    "backups placement reports",
     "changes recover",
     "abandon directories init log",
     "status",

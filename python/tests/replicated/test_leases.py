@@ -7,7 +7,7 @@ import time
 
 import pytest
 import raft_engine
-from cluster import SECONDS, Process
+from cluster import SECONDS, Process, until
 from raft_engine import Election, Lock, LockLostError, LockTimeoutError, Queue, Rejected, Replicated, command
 from raft_engine.replicated import _leases
 from raft_engine.testing import advance
@@ -99,6 +99,9 @@ async def test_renewals_need_neither_the_event_loop_nor_the_gil(cluster, holder)
 
     hold = works.lock.hold(ttl=2)
     async with hold as token:
+        # The callbacks for the acquisition need the GIL. A renewal shows that they have returned.
+        ends_at = time.monotonic() + hold.remaining()
+        until(lambda: time.monotonic() + hold.remaining() > ends_at + 0.1, "a renewal")
         ctypes.PyDLL(None).sleep(3)  # This is the fault. Unlike `time.sleep`, it keeps the GIL.
         assert hold.is_held()
         await works.guarded.aio(token)

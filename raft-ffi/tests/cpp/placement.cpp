@@ -28,7 +28,7 @@ int main() {
         wait_for(second, raft::placement::invited);
         auto joined = second.restart_group(7, std::make_unique<counter>());
         added.get();
-        CHECK(joined.propose("+").result == std::to_string(2 * round));
+        CHECK(joined.propose("+").data == std::to_string(2 * round));
 
         joined.change_members({raft::change::remove(2)});
         wait_for(second, raft::placement::removed);

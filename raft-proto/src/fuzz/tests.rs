@@ -74,11 +74,13 @@ fn every_target_has_an_example() {
 #[test]
 fn the_bytes_of_a_format_do_not_change() {
     let third = ["Revocations", "SkippingNoOp", "Effects", "TickEffects", "EffectPart"];
-    let format_of = |name: &str| if third.contains(&name) { Format::THIRD } else { Format::FIRST };
+    let moves = ["Invitation", "InvitationReply", "PresenceQuery", "Presence", "ForwardChange", "ForwardChangeReply"];
+    let format_of =
+        |name: &str| if third.contains(&name) || moves.contains(&name) { Format::THIRD } else { Format::FIRST };
     let mut examples = examples();
     examples.sort();
 
-    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::THIRD, "a2a5f50a21ca8d85")] {
+    for (format, expected) in [(Format::FIRST, "485090ca4c7d496f"), (Format::THIRD, "ca045136481f3fba")] {
         let added = examples.iter().filter(|(_, name, _)| format_of(name) == format);
         let digest = Sha256::digest(added.flat_map(|(.., bytes)| bytes.clone()).collect::<Vec<_>>());
         let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -342,7 +342,8 @@ mod tests {
             let options = Options { reductions: reductions.collect(), forced, ..Options::default() };
             let mut worlds = (0..).map(|seed| crate::run::script::world_of(&Options { seed, ..options.clone() }, 0));
             let mut world = worlds.find(|world| world.profile.initial == 5).unwrap();
-            while world.phase == crate::cluster::Phase::Faults || world.leader(0).is_none() {
+            let is_led = |world: &World| world.leader(0).is_some_and(|leader| active(world, leader, 0).is_some());
+            while world.phase == crate::cluster::Phase::Faults || !is_led(&world) {
                 let next = world.queue.pop().unwrap();
                 world.counted_step(next).unwrap();
             }

@@ -68,7 +68,8 @@ fn losing_three_of_five_servers_keeps_every_command_that_a_survivor_had() {
     let has_majority = |&group: &u64| 2 * survivors_of(group).len() > members(group).len();
     assert_eq!(advice.len(), GROUPS.filter(|group| !has_majority(group)).count(), "{advice:?}");
     for command in advice {
-        RunResult::of(raftctl(&command).arg("--i-accept-that-data-may-be-lost")).says(0, &["IDs starting at 6"]);
+        RunResult::of(raftctl(&command).arg("--i-accept-that-data-may-be-lost"))
+            .says(0, &["Keep the directories of the other servers"]);
     }
     assert_eq!(all_advised(&RunResult::of(&mut raftctl(&inspect)), "recover"), [""; 0]);
 

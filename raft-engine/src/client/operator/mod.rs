@@ -101,6 +101,7 @@ pub struct InactiveGroups {
 
 /// The groups of which a server has data.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Holdings {
     /// The server's ID.
     pub server: ServerId,

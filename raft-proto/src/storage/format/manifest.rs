@@ -137,8 +137,13 @@ impl Manifest {
             return Err(damaged("the manifest's length does not match its header"));
         }
 
+        let with_promises = || {
+            let (manifest, promises): (Self, Vec<(ServerName, Ballot)>) = codec::decode_own(body).ok()?;
+            let is_valid = !promises.is_empty() && promises.is_sorted_by(|one, other| one.0 < other.0);
+            is_valid.then(|| (manifest, BTreeMap::from_iter(promises)))
+        };
         let without_promises = codec::decode_own(body).map(|manifest| (manifest, BTreeMap::new()));
-        match without_promises.or_else(|error| codec::decode_own(body).or(Err(error))) {
+        match without_promises.or_else(|error| with_promises().ok_or(error)) {
             Ok((manifest, other_promises)) => Ok(Self { format, other_promises, ..manifest }),
             Err(_) if format > Format::NEWEST => Err(newer()),
             Err(error) => Err(undecodable(&manifest_name(), 0, error)),
