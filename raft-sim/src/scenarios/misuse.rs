@@ -36,7 +36,7 @@ impl Scenario for Misuse {
 
         let original = volumes.rng.bool().then(|| voters[volumes.rng.usize(..voters.len())]);
         let is_apart =
-            original.is_some_and(|original| voters.iter().any(|&voter| !is_connected(world, voter, original)));
+            original.is_some_and(|original| voters.iter().any(|&voter| !are_connected(world, voter, original)));
         let is_excused = world.exemptions.grant(Exemption::CloneCountedFirst, is_apart);
         let Some(volumes) = world.extensions.get_mut(VOLUMES).filter(|_| !is_excused) else {
             return Ok(Progress::Skipped);
@@ -76,11 +76,13 @@ impl Scenario for Misuse {
     }
 }
 
-/// Whether `server` can send messages to `other`, or they are the same server.
-fn is_connected(world: &World, server: usize, other: usize) -> bool {
-    let id = world.id_of(other);
-    server == other
-        || world.endpoint(server).is_some_and(|endpoint| endpoint.server_status().connected_peers.contains(&id))
+/// Whether two servers can send messages to each other, or are the same. One direction alone may still be a connection
+/// to an earlier process.
+fn are_connected(world: &World, one: usize, other: usize) -> bool {
+    let reaches = |from, to| {
+        world.endpoint(from).is_some_and(|endpoint| endpoint.server_status().connected_peers.contains(&world.id_of(to)))
+    };
+    one == other || reaches(one, other) && reaches(other, one)
 }
 
 /// Returns the clone if it is still running.

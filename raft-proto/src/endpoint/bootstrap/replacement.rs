@@ -47,7 +47,7 @@ pub(crate) fn on_request(cx: &mut Context<'_>, peer: &Peer, is_empty: bool) -> b
         found.and_then(|found| cx.common.run(|raft| raft.admit_successor(now, (id, peer.into()), found))) == Some(true)
     };
     let reason = match (holder, cx.settings.replace_after) {
-        _ if configuration.removed.contains(&id) && (place.is_none() || !is_empty) => {
+        _ if configuration.removed.contains(&id) && (place.is_none() || !is_empty && holder.is_some()) => {
             cx.common.run(|raft| raft.notify_if_removed(id));
             format!("server {id} has been removed from the group: {name} is waiting for an operator to add it again")
         }
