@@ -47,7 +47,7 @@ def act_on(
     for step in problem["remedy"]:
         if problem["code"] == "no-answer" or re.match(r"Start .* with its usual arguments(\.| and its own)", step):
             servers, action = [server for server in stopped if server not in empty], Server.start
-        elif re.search(r"with (the same|its usual) arguments and an empty directory", step):
+        elif re.search(r"with the same arguments and an empty directory|usual arguments, unless you", step):
             servers, action = [server for server in empty if server.name in step], Server.start
         elif re.search(r"[Rr]estart .* with (the same|its usual) arguments", step):
             servers, action = [server for server in concerned if server in started], Server.restart
