@@ -222,6 +222,8 @@ pub struct Executor {
     suspects: Suspects,
     /// Whether the snapshot that is being restored finds application-managed state as it was at startup.
     may_keep_state: bool,
+    /// Whether the latest restore leaves the application's state as it is.
+    keeps_state: bool,
     work: VecDeque<Work>,
     /// Whether the current turn belongs to the ready queries rather than to `work`.
     is_turn_of_queries: bool,
@@ -278,6 +280,7 @@ impl Executor {
             evaluation: None,
             suspects: Suspects::default(),
             may_keep_state: false,
+            keeps_state: false,
             work: VecDeque::new(),
             is_turn_of_queries: false,
             turn: Turn::default(),
@@ -505,12 +508,13 @@ impl Executor {
             }
             Work::ReleaseSnapshot => return Some(Task::ReleaseSnapshot),
             Work::Restore { file, meta, .. } if self.applier.is_suspended() => {
-                (self.applier.over, self.applier.included) = (None, 0);
+                (self.applier.over, self.applier.included, self.keeps_state) = (None, 0, false);
                 (Running::Restore(meta.clone()), Task::Restore { file, meta, with_host: true })
             }
             Work::Restore { .. } if is_over => return None,
             Work::Restore { file, meta, with_host, has_diverged } => {
                 self.may_keep_state = !has_diverged && self.applier.reached.index == 0;
+                self.keeps_state = !with_host;
                 (Running::Restore(meta.clone()), Task::Restore { file, meta, with_host })
             }
             Work::TimeDigest if is_over => {
@@ -628,9 +632,8 @@ impl Executor {
     }
 
     /// Reports the last digest of a restored state, because the leader may still be waiting for it.
-    fn report_restored_digest(&self, snapshot: &SnapshotMeta, recipient: &mut dyn Recipient) {
-        let is_from_snapshot = snapshot.last_revision > self.applier.included;
-        if let Some((index, digest)) = self.applier.sessions.last_digest().filter(|_| is_from_snapshot) {
+    fn report_restored_digest(&self, recipient: &mut dyn Recipient) {
+        if let Some((index, digest)) = self.applier.sessions.last_digest() {
             recipient.report(Report::Digested { index, digest: Ok(Some(digest)) });
         }
     }
@@ -710,6 +713,7 @@ impl Executor {
         let may_keep = std::mem::take(&mut self.may_keep_state) && self.applier.included > 0;
         let kept = sessions.last_change.filter(|_| may_keep)?.compare(self.applier.included)?;
         self.applier.included = self.applier.included.max(meta.last_revision);
+        self.keeps_state = true;
         Some(kept)
     }
 
@@ -797,12 +801,15 @@ impl Executor {
                 Ok(()) => Report::SnapshotCallback { is_running: false },
                 Err(message) => Report::SnapshotFailed { message },
             }),
-            (Some(Running::Restore(meta)), TaskResult::Restore(Ok(sessions))) => {
+            (Some(Running::Restore(meta)), TaskResult::Restore(Ok(mut sessions))) => {
+                if self.keeps_state {
+                    sessions.forget_digests();
+                }
                 self.applier.restored(*sessions, &meta);
                 self.queries.wake_all();
                 self.report_beginning(recipient);
                 recipient.report(Report::Restored { index: meta.position.index });
-                self.report_restored_digest(&meta, recipient);
+                self.report_restored_digest(recipient);
                 self.report_dispute(recipient);
                 self.ticks.restored();
                 self.report_deadline(recipient);

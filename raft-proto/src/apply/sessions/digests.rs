@@ -74,6 +74,11 @@ impl Sessions {
         self.digests.kept.last_key_value().map(|(index, digest)| (*index, *digest))
     }
 
+    /// Forgets the digests from a snapshot that has not replaced the application's state. They may be another server's.
+    pub(in crate::apply) fn forget_digests(&mut self) {
+        self.digests.kept.clear();
+    }
+
     /// The unresolved split that this state was part of, if any.
     pub fn dispute(&self) -> Option<&ConsistencyCheck> {
         self.digests.dispute.as_ref()

@@ -239,6 +239,36 @@ fn diverged_replica_stops_before_the_check_result() {
     assert_eq!((replica.reached(), replica.read(0)), (Reached { index: 3, revision: 2 }, Err(NotApplied::Stopped)));
 }
 
+#[test]
+fn a_kept_state_is_not_judged_by_the_digest_in_another_servers_snapshot() {
+    let mut sessions = Sessions::default();
+    let other = sessions.digested(2, 1, HostDigest::from(9));
+    let majority = StateDigest { host: HostDigest::from(8), ..other };
+    let replicas = vec![(ServerId(2), DigestAnswer::Given(other)), (ServerId(3), DigestAnswer::Given(majority))];
+    let check = crate::codec::encode(&ConsistencyCheck { index: 2, majority: Some(majority), replicas, chosen: None });
+
+    for (included, with_host) in [(1, false), (0, true)] {
+        let mut replica = Replica { log: 2, last_revision: 1, ..Replica::new(included) };
+        let meta = SnapshotMeta {
+            position: Position { term: 3, index: 2 },
+            log_time: LogTime(2),
+            last_revision: 1,
+            configuration: Box::default(),
+            configuration_index: 1,
+            file_bytes: 1,
+            file_crc: 0,
+            hashes_end: 0,
+        };
+        let file = crate::types::FileName("snapshot".into());
+        replica.executor.push(Work::Restore { file, meta: meta.into(), with_host, has_diverged: false });
+        replica.executor.next(Time(0), &mut Seen::default()).unwrap();
+        replica.executor.complete(TaskResult::Restore(Ok(sessions.clone().into())), &mut Seen::default());
+
+        let seen = replica.commit(vec![NewEntry::of_engine(EntryKind::CheckResult, check.clone().into())]);
+        assert_eq!(seen.stop.is_some(), with_host);
+    }
+}
+
 /// This server previously reported a wrong digest, and its application cannot compute the digest of an earlier state.
 #[test]
 fn a_state_that_has_passed_a_check_result_is_not_checked_again() {
