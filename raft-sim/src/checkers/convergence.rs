@@ -15,7 +15,7 @@ use crate::exemptions::Exemption;
 use crate::faults::{damage, full_disks};
 use crate::run::features::Feature;
 use crate::scenarios::remedies::REMEDIES;
-use crate::scenarios::{abandonment, administration, digests, remedies, volumes};
+use crate::scenarios::{abandonment, administration, digests, moves, remedies, volumes};
 
 /// Time limit for a connected majority to elect a leader: ten times the maximum election timeout, plus time to connect.
 const LEADER_WITHIN: Duration = Duration::from_secs(8);
@@ -72,6 +72,9 @@ impl Convergence {
         }
 
         full_disks::enlarge_exhausted_disks(world, passed);
+        if passed > remedies::WAIT {
+            moves::discard_from_full_disks(world)?;
+        }
         // With drifting clocks, each active group appends a wall time correction every few seconds. Among hundreds of
         // groups, some correction is always in flight.
         let is_never_idle =
@@ -328,7 +331,10 @@ pub(crate) fn stable_configuration(world: &World, group: usize, leader: usize) -
         let is_unaware =
             was_member && !is_returning && world.invariants[group].takes_part(server) && status.removed.is_none();
         let can_learn = own.voters().any(is_member);
-        if is_unaware && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn) {
+        if is_unaware
+            && !world.exemptions.grant(Exemption::RemovedUnawares, !can_learn)
+            && !world.exemptions.grant(Exemption::DivergedReplica, world.has_diverged(server, group))
+        {
             return Err(format!("group {group}: server {server} does not know that it was removed"));
         }
     }

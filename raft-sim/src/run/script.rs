@@ -74,7 +74,7 @@ pub(crate) fn world_of(options: &Options, keep: usize) -> World {
         extensions.add(Intruders::new(stream(Feature::Intruders)));
     }
     extensions.add(Administration::new(stream(Feature::Administration)));
-    if profile.features.has(Feature::Moves) {
+    if profile.features.has(Feature::Moves) || profile.features.has(Feature::SmallDisks) {
         extensions.add(Moves::new(stream(Feature::Moves)));
     }
     extensions.add(Remedies::default());

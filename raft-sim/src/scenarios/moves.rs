@@ -162,7 +162,7 @@ fn note_new_lineage(world: &mut World, (server, group): Replica) {
     }
 }
 
-fn is_discarded(world: &World, (server, group): Replica) -> bool {
+pub(super) fn is_discarded(world: &World, (server, group): Replica) -> bool {
     world.endpoint(server).is_some_and(|endpoint| endpoint.is_discarded(group_id(group)))
 }
 
@@ -184,6 +184,21 @@ pub(crate) fn act(world: &mut World) -> Checked {
         3 => discard(world, (first, group)),
         _ => servers.find(has_left).map_or(Ok(()), |server| discard(world, (server, group))),
     }
+}
+
+/// Discards the superseded copies on full disks, because no snapshot can free their entries.
+pub(crate) fn discard_from_full_disks(world: &mut World) -> Checked {
+    if world.extensions.get(MOVES).is_none() {
+        return Ok(());
+    }
+    for server in 0..world.profile.servers {
+        let is_full = world.endpoint(server).is_some_and(|endpoint| !endpoint.has_capacity_on_disk());
+        let is_superseded = |&group: &usize| placement(world, (server, group)) == Some(Placement::Superseded);
+        if is_full && let Some(group) = (0..world.profile.groups).find(is_superseded) {
+            discard(world, (server, group))?;
+        }
+    }
+    Ok(())
 }
 
 /// Replaces a member with `server`. If that is a member already, removes it.

@@ -54,7 +54,12 @@ pub(crate) fn rewind(world: &mut World, group: usize, server: usize) -> Checked<
 
         let after = inspected(world, group, server)?;
         match end {
-            _ if after.is_recovered && after.lineage != before.lineage => break (plan, after),
+            _ if after.is_recovered && after.lineage != before.lineage => {
+                // No later write proves that the last one was complete, so losing it looks like an interruption.
+                let unreported = after.lineage.filter(|_| end != End::Done);
+                world.servers[server].unreported_recoveries.extend(unreported.map(|lineage| (group, lineage)));
+                break (plan, after);
+            }
             End::Done => return Err(broken(server, &format!("{before:?} became {after:?}"))),
             End::Killed | End::PowerCut => world.coverage.crashes_in_rewinds += 1,
         }

@@ -29,6 +29,7 @@ use crate::run::profile::Profile;
 use crate::run::trace::Kind;
 use crate::scenarios::adoption;
 use crate::scenarios::misuse;
+use crate::scenarios::moves;
 use crate::scenarios::remedies::REMEDIES;
 
 /// A group that has not converged this long after fault injection ends may need operator intervention.
@@ -325,7 +326,10 @@ fn have_quorum(world: &World, servers: &[usize], group: usize) -> Option<bool> {
     let (observed, longest) = logs.max_by_key(|(observed, _)| observed.last)?;
     let configurations = longest.observe_configurations(group_id(group));
     let committed = configurations.iter().rposition(|(index, _)| *index <= observed.commit).unwrap_or(0);
-    let is_there = |id| servers.contains(&server_at(id)) && !world.invariants[group].was_replaced(id);
+    let is_there = |id| {
+        let has_copy = !world.invariants[group].was_replaced(id) && !moves::is_discarded(world, (server_at(id), group));
+        servers.contains(&server_at(id)) && has_copy
+    };
     Some(configurations[committed..].iter().all(|(_, configuration)| is_quorum(configuration, is_there)))
 }
 
@@ -485,6 +489,7 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
         if is_expected
             && !configuration.is_voter(id)
             && !world.exemptions.grant(Exemption::OtherLineage, is_foreign(server))
+            && !world.exemptions.grant(Exemption::DivergedReplica, world.has_diverged(server, group))
             && !world.exemptions.grant(
                 Exemption::TooFewFullServers,
                 (is_blocked || is_witness_early && world.is_witness(server) && fills_vacancy)

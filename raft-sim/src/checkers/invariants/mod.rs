@@ -571,6 +571,12 @@ impl Invariants {
                     format!("server {server} has {later:?} at {index} after {earlier:?}"),
                 );
             }
+            if later.voters().any(|id| earlier.removed.contains(&id)) {
+                return broken(
+                    "a removed server returns only as a learner",
+                    format!("server {server} has {later:?} at {index} after {earlier:?}"),
+                );
+            }
         }
         Ok(())
     }
