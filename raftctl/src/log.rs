@@ -1,7 +1,8 @@
 //! `raftctl log`, and the preview of `raftctl recover --before`.
 
 use std::collections::VecDeque;
-use std::fmt::Write;
+use std::fmt::Write as _;
+use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::arguments::{Decoding, LogOptions};
 use crate::keys::value_as_json;
-use crate::output::{Exit, Failure, Output, plain, quoted};
+use crate::output::{Exit, Failure, Output, plain, quoted, unwritable};
 
 /// Commands are shortened to this many characters, except in JSON.
 const MAX_COMMAND_CHARS: usize = 200;
@@ -43,10 +44,15 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
     };
     let mut unchecked_since = since.filter(|_| from.is_none());
 
-    let show = |record: &HistoryRecord| output.show(&record_json(record, *decode), &record_line(record, *decode));
+    // If reading fails, dropping the buffer prints the records before the failure.
+    let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
     if !output.is_json {
-        output.show(&Value::Null, &line("REVISION", "TIME", "CLIENT", "COMMAND"))?;
+        writeln!(out, "{}", line("REVISION", "TIME", "CLIENT", "COMMAND")).map_err(unwritable)?;
     }
+    let mut show = |record: &HistoryRecord| {
+        let text = if output.is_json { record_json(record, *decode).to_string() } else { record_line(record, *decode) };
+        writeln!(out, "{}", text.trim_end()).map_err(unwritable)
+    };
 
     let mut latest = VecDeque::new();
     for record in log {
@@ -67,6 +73,7 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
         }
     }
     latest.iter().try_for_each(show)?;
+    out.flush().map_err(unwritable)?;
 
     // The gap is irrelevant if the requested number of commands follows it.
     if wants_earlier && !is_complete && last.is_none_or(|count| latest.len() < count) {

@@ -89,11 +89,7 @@ impl Output {
             writeln!(out, "{}", text.trim_end())
         };
 
-        written.and_then(|()| out.flush()).map_err(|error| match error.kind() {
-            // The reader closed the pipe, as `head` does, so exit without a message.
-            io::ErrorKind::BrokenPipe => Failure::new(""),
-            _ => Failure::new(format_args!("cannot write the output: {error}")),
-        })
+        written.and_then(|()| out.flush()).map_err(unwritable)
     }
 
     /// Prints a result and returns the exit code for success.
@@ -117,6 +113,15 @@ impl Output {
     }
 }
 
+/// Describes a failure to write to standard output.
+pub(crate) fn unwritable(error: io::Error) -> Failure {
+    match error.kind() {
+        // The reader closed the pipe, as `head` does, so exit without a message.
+        io::ErrorKind::BrokenPipe => Failure::new(""),
+        _ => Failure::new(format_args!("cannot write the output: {error}")),
+    }
+}
+
 /// Creates a file that only its owner can read. The file must not exist, which ensures that nobody else has it open and
 /// that nothing is overwritten.
 pub(crate) fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
@@ -127,11 +132,14 @@ pub(crate) fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
 
 /// Formats text as a single line that is safe to print to a terminal, by escaping unprintable characters.
 pub(crate) fn plain(text: impl Display) -> String {
-    let escaped = |letter: char| match letter {
-        '\'' | '"' | '\\' => letter.to_string(),
-        _ => letter.escape_debug().to_string(),
-    };
-    text.to_string().chars().map(escaped).collect()
+    let mut escaped = String::new();
+    for letter in text.to_string().chars() {
+        match letter {
+            '\'' | '"' | '\\' => escaped.push(letter),
+            _ => escaped.extend(letter.escape_debug()),
+        }
+    }
+    escaped
 }
 
 /// Quotes text as a single shell word, for commands that the user may copy and run.
