@@ -183,8 +183,8 @@ exemptions! {
         "On slower links, raise `election_timeout_ms`.";
     /// The final backup of several groups may exceed its time limit, as long as its first attempt keeps copying data.
     SequentialBackup: "operating/backups.md",
-        "Groups are copied one after another, and each may need a new snapshot, so a backup of many groups is slow \
-         while the member's disk is busy.";
+        "are copied one after another, and each may need a new snapshot on disk, so a backup of many such groups is \
+         slow while the member's disk is busy.";
     /// In runs with leases, clock rates differ by at most 10%.
     ClockRates: "operating/performance-tuning.md",
         "Use them only if the monotonic clocks of all machines run at rates within 10% of each other";

@@ -211,9 +211,9 @@ fn ask_locally(groups: &[Group], query: Query) -> Answers {
     let group = groups.iter().find(|group| local_address(group) == query.address);
     let inbox = &group.ok_or("this server is not the leader, and forwarding is off")?.shared().inbox;
 
-    let submit = |request| {
+    let submit = |(group, request)| {
         let (sender, receiver) = mpsc::channel();
-        inbox.report(Input::Operate(query.group, Box::new(request), sender));
+        inbox.report(Input::Operate(group, Box::new(request), sender));
         receiver
     };
     let describe = |error| match error {

@@ -382,7 +382,21 @@ impl Group {
     /// # Errors
     /// Fails if the state did not become fresh enough. The call is safe to retry.
     pub fn read_barrier(&self, consistency: Consistency, timeout: Duration) -> Result<Revision, CallError> {
+        self.refuse_in_callback()?;
+        if let Some(revision) = self.try_read_barrier(consistency) {
+            return Ok(revision);
+        }
         Ok(self.wait_for(RequestKind::Read, Request::Read { consistency }, timeout)?.revision)
+    }
+
+    /// Returns the result of [`Group::read_barrier`] if this thread can tell that the barrier is already satisfied.
+    #[doc(hidden)]
+    #[inline]
+    pub fn try_read_barrier(&self, consistency: Consistency) -> Option<Revision> {
+        let (shared, cell) = (&*self.shared, &*self.cell);
+        let revision = cell.applied.satisfies(consistency, || shared.clock.now())?;
+        let is_closed = shared.is_closed.load(std::sync::atomic::Ordering::Acquire) || cell.gate.get().is_some();
+        (!is_closed && cell.failure.get().is_none() && shared.check_process().is_ok()).then_some(revision)
     }
 
     /// Submits a batch of [`Group::read_barrier`] requests without blocking.
@@ -551,9 +565,9 @@ impl Group {
     /// Returns the group's status, or `None` while the group is starting. Never blocks, and works even after the server
     /// is closed.
     ///
-    /// The status reflects the end of the event loop's last iteration, plus anything applied since then. By the time
-    /// you receive an event, or a membership change or leadership transfer completes, the status already shows the
-    /// change.
+    /// The role, the leader and the indexes reflect the end of the event loop's last iteration, plus anything applied
+    /// since then. Under load, the other fields can be one heartbeat interval old. By the time you receive an event, or
+    /// a membership change or leadership transfer completes, the status already shows the change.
     pub fn status(&self) -> Option<GroupStatus> {
         self.cell.status_at(self.shared.clock.now())
     }

@@ -310,7 +310,7 @@ impl Server {
         self.shared().signal.descriptor()
     }
 
-    /// Returns the server's status as of the event loop's last iteration. Never blocks.
+    /// Returns the server's status, whose counters can be one heartbeat interval old. Never blocks.
     pub fn status(&self) -> ServerStatus {
         self.shared().server_status()
     }

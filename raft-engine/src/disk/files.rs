@@ -19,9 +19,10 @@ use crate::os::sync::{Mutex, lock};
 use crate::os::sys::LargePage;
 use crate::os::{Advice, advise, system};
 
-/// Files are filled in pieces of this size so that a concurrent log write or close does not wait long. With pieces four
-/// times as large, 1% of the commands in a new cluster took a third longer.
-const BLANK_PIECE_BYTES: usize = 64 << 10;
+/// A range is filled in this many writes, so that a concurrent log write or close does not wait long. The ranges grow
+/// with the rate of the log, so a log write waits at most for one of about its own size.
+const BLANK_WRITES: u64 = 4;
+const MIN_BLANK_WRITE_BYTES: usize = 64 << 10;
 
 /// Large files are written back to the disk in parts of this size.
 const PART_BYTES: u64 = 1 << 20;
@@ -167,14 +168,16 @@ impl Files {
     fn write_blank(&self, file: &File, offset: u64, length: u64) -> io::Result<()> {
         let mut memory = lock(&self.blank);
         // An idle server has only small segments, and does not need the memory for a large page.
-        let blank = memory.get(BLANK_PIECE_BYTES, offset >= LargePage::BYTES as u64);
+        let write_bytes = (length / BLANK_WRITES).min(LargePage::BYTES as u64) as usize;
+        let write_bytes = write_bytes.next_power_of_two().max(MIN_BLANK_WRITE_BYTES);
+        let blank = memory.get(write_bytes, offset >= LargePage::BYTES as u64);
 
         let mut done = 0;
         while done < length {
             if self.is_closing.load(Ordering::Relaxed) {
                 return Err(io::Error::other("the server is closing"));
             }
-            let piece = usize::try_from(length - done).unwrap_or(usize::MAX).min(BLANK_PIECE_BYTES);
+            let piece = usize::try_from(length - done).unwrap_or(usize::MAX).min(write_bytes);
             file.write_all_at(&blank[..piece], offset + done)?;
             done += piece as u64;
         }

@@ -77,20 +77,23 @@ impl WriteMemory {
 pub(super) struct BlankMemory {
     page: Option<LargePage>,
     other: AlignedBytes,
+    /// How much of the buffer in use is blank.
+    blank_bytes: usize,
 }
 
 impl BlankMemory {
     /// Returns `length` aligned [`BLANK`] bytes, in a large page if that is preferred and available.
     pub(super) fn get(&mut self, length: usize, prefers_page: bool) -> &[u8] {
         if prefers_page && self.page.is_none() {
-            self.page = LargePage::new();
+            (self.page, self.blank_bytes) = (LargePage::new(), 0);
         }
         if self.page.is_none() && self.other.length < length {
-            self.other = AlignedBytes::zeroed(length);
+            (self.other, self.blank_bytes) = (AlignedBytes::zeroed(length), 0);
         }
 
         let bytes = self.page.as_mut().map_or_else(|| self.other.first(length), |page| page.first(length));
-        bytes.fill(BLANK);
+        bytes[self.blank_bytes.min(length)..].fill(BLANK);
+        self.blank_bytes = self.blank_bytes.max(length);
         bytes
     }
 }

@@ -122,14 +122,18 @@ impl GroupCounters {
         lock(&self.growth).add(now, last);
     }
 
-    pub(crate) fn read(&self, id: GroupId, now: Time, status: &GroupStatus) -> GroupMetrics {
+    /// How far each follower is behind.
+    pub(crate) fn lags(&self, now: Time, status: &GroupStatus) -> Vec<Lag> {
         let growth = lock(&self.growth);
         let followers = status.followers.iter().map(|&(server, durable)| Lag {
             server,
             entries: status.last_index.saturating_sub(durable),
             time: growth.age(now, durable),
         });
+        followers.collect()
+    }
 
+    pub(crate) fn read(&self, id: GroupId, status: &GroupStatus, followers: Vec<Lag>) -> GroupMetrics {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         GroupMetrics {
             id,
@@ -148,7 +152,7 @@ impl GroupCounters {
             snapshot_lag_entries: status.last_index.saturating_sub(status.snapshot_index),
             callback_time: Duration::from_nanos(load(&self.callback_ns)),
             commit: self.commit.read(),
-            followers: followers.collect(),
+            followers,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Synchronization primitives for the queues between threads. They are defined in one place so that
 //! `runtime/loom_tests.rs` can compile the queues a second time against loom's primitives for model checking.
 
-pub(crate) use std::sync::{Condvar, Mutex, MutexGuard};
+pub(crate) use std::sync::{Condvar, Mutex, MutexGuard, atomic};
 use std::sync::{LockResult, PoisonError};
 use std::time::Duration;
 

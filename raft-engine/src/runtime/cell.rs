@@ -1,12 +1,12 @@
 //! Per-group state shared by all of a server's threads.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use raft_proto::endpoint::GroupStatus;
-use raft_proto::types::{AppliedTime, GroupId, GroupTime, ServerId, Term, Time};
+use raft_proto::types::{AppliedTime, GroupId, GroupTime, LogProgress, ServerId, Term, Time};
 
+use super::applied::AppliedState;
 use super::submission::{Gate, Rejection};
 use crate::monitoring::history::History;
 use crate::monitoring::metrics::{GroupCounters, GroupMetrics};
@@ -20,13 +20,10 @@ pub(crate) struct GroupCell {
     pub(crate) is_polled: bool,
     /// Whether the state machine implements `evaluate`.
     pub(crate) evaluates: bool,
-    status: Mutex<Option<Arc<GroupStatus>>>,
+    published: Mutex<Published>,
     /// Notified when the group is bootstrapped, and when the term or the leader changes.
     leadership_changed: Condvar,
-    /// The last entry that the state machine has applied.
-    pub(crate) applied: AtomicU64,
-    /// The group's revision at the last applied entry.
-    pub(crate) applied_revision: AtomicU64,
+    pub(crate) applied: AppliedState,
     /// The group's clocks at the last applied entry.
     pub(crate) applied_time: Mutex<AppliedTime>,
     /// Why the state machine stopped. The loop learns of it at its next iteration.
@@ -44,16 +41,23 @@ pub(crate) struct GroupCell {
     pub(crate) sessions: Arc<Budget>,
 }
 
+/// What the event loop has published about a group.
+#[derive(Clone, Default)]
+struct Published {
+    status: Option<Arc<GroupStatus>>,
+    /// Set if the log has advanced since.
+    progress: Option<LogProgress>,
+}
+
 impl GroupCell {
     pub(crate) fn new(id: GroupId, is_polled: bool, evaluates: bool, queue_bytes: usize) -> Self {
         Self {
             id,
             is_polled,
             evaluates,
-            status: Mutex::new(None),
+            published: Mutex::default(),
             leadership_changed: Condvar::new(),
-            applied: AtomicU64::new(0),
-            applied_revision: AtomicU64::new(0),
+            applied: AppliedState::new(),
             applied_time: Mutex::default(),
             failure: OnceLock::new(),
             gate: Gate::new(),
@@ -65,18 +69,20 @@ impl GroupCell {
         }
     }
 
-    /// The latest status.
+    /// The latest status. Its indexes may be out of date.
     pub(crate) fn status(&self) -> Option<Arc<GroupStatus>> {
-        lock(&self.status).clone()
+        lock(&self.published).status.clone()
     }
 
     /// Returns the published status, updated with changes that the event loop has not seen yet.
     pub(crate) fn status_at(&self, now: Time) -> Option<GroupStatus> {
-        let published = self.status()?;
-        let mut status = GroupStatus::clone(&published);
+        let Published { status, progress } = lock(&self.published).clone();
+        let mut status = GroupStatus::clone(&*status?);
+        progress.inspect(|progress| progress.update(&mut status));
         // Callers see applied entries and failures immediately, without waiting for the loop's next iteration.
-        status.applied_index = status.applied_index.max(self.applied.load(Ordering::Acquire));
-        status.applied_revision = status.applied_revision.max(self.applied_revision.load(Ordering::Acquire));
+        let applied = self.applied.reached();
+        status.applied_index = status.applied_index.max(applied.index);
+        status.applied_revision = status.applied_revision.max(applied.revision);
         if let Some(reason) = self.failure.get() {
             status.stop(reason);
         }
@@ -93,18 +99,27 @@ impl GroupCell {
     }
 
     pub(crate) fn metrics(&self, now: Time) -> Option<GroupMetrics> {
-        Some(self.counters.read(self.id, now, &self.status_at(now)?))
+        // The followers' positions are only comparable with the rest of their own status.
+        let followers = self.counters.lags(now, &*self.status()?);
+        Some(self.counters.read(self.id, &self.status_at(now)?, followers))
     }
 
     /// Publishes the group's status by applying `update` to the previous status.
     pub(crate) fn publish(&self, update: impl FnOnce(&mut GroupStatus)) {
-        let mut published = lock(&self.status);
-        let before = Leadership::of(published.as_deref());
+        let Published { status, progress } = &mut *lock(&self.published);
+        let before = Leadership::of(status.as_deref());
         // This clones the status only if a reader still holds the previous one.
-        update(Arc::make_mut(published.get_or_insert_default()));
-        if before != Leadership::of(published.as_deref()) {
+        let updated = Arc::make_mut(status.get_or_insert_default());
+        progress.take().inspect(|progress| progress.update(updated));
+        update(updated);
+        if before != Leadership::of(status.as_deref()) {
             self.leadership_changed.notify_all();
         }
+    }
+
+    /// Publishes that the log has advanced, without touching the rest of the status.
+    pub(crate) fn publish_progress(&self, progress: LogProgress) {
+        lock(&self.published).progress = Some(progress);
     }
 
     /// Returns whether the group has been deleted.
@@ -126,8 +141,8 @@ impl GroupCell {
 
     /// Waits up to `timeout` for the group to be bootstrapped or for its term or leader to change. May wake spuriously.
     pub(crate) fn wait_for_leadership(&self, seen: Leadership, timeout: Duration) {
-        let published = lock(&self.status);
-        if Leadership::of(published.as_deref()) == seen {
+        let published = lock(&self.published);
+        if Leadership::of(published.status.as_deref()) == seen {
             drop(wait(&self.leadership_changed, published, Some(timeout)));
         }
     }

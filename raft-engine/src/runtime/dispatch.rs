@@ -5,12 +5,12 @@
 //! takes that dispatcher from the [`Queue`]. The other holds the groups in poll mode (`poll.rs`). With a
 //! thread pool, further groups have one each (`pool.rs`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_proto::apply::{self, Turn};
-use raft_proto::types::{Entry, GroupId, Time, Trim};
+use raft_proto::types::{Entry, GroupId, GroupMap, Time, Trim};
 
 use super::host::Ready;
 use super::input::Input;
@@ -66,7 +66,7 @@ impl Announce for Announcer {
 /// Owns a set of state machines and routes work to them.
 pub(crate) struct Dispatcher {
     pub(super) resources: MachineResources,
-    pub(super) machines: BTreeMap<GroupId, Machine>,
+    pub(super) machines: GroupMap<Box<Machine>>,
     /// The groups that may have work, in the order of their turns.
     scheduled: VecDeque<GroupId>,
     /// The turn of the first scheduled group.
@@ -198,7 +198,7 @@ impl Dispatcher {
             match (work.group(), work) {
                 (Some(group), work) => self.accept_for(group, work, shared),
                 (None, Work::Event(event)) => {
-                    for group in self.machines.keys().copied().collect::<Vec<_>>() {
+                    for group in self.machines.ids().clone() {
                         self.accept_for(group, Work::Event(event.clone()), shared);
                     }
                 }
@@ -281,7 +281,7 @@ impl Dispatcher {
 
         match (work, self.machines.get_mut(&group)) {
             (Work::Start { cell, host, state, backup }, _) => {
-                _ = self.machines.insert(group, Machine::new(cell, host, state, backup, &self.resources))
+                _ = self.machines.insert(group, Box::new(Machine::new(cell, host, state, backup, &self.resources)))
             }
             (Work::Close { .. }, Some(machine)) => {
                 machine.close(shared);
@@ -339,18 +339,16 @@ impl Dispatcher {
         shared.inbox.report(Input::InternalError(reason.clone()));
         // Do not continue with the backlogs, which might hit the same bug again, until more work arrives.
         self.scheduled.clear();
-        for machine in self.machines.values_mut() {
+        self.machines.for_each_mut(|_, machine| {
             machine.is_scheduled = false;
             let _ = caught(|| machine.fail(reason.clone(), shared));
-        }
+        });
     }
 
     /// Completes all pending requests when the server closes. `unprocessed` is the work that was still queued.
     pub(crate) fn close(&mut self, unprocessed: impl IntoIterator<Item = Work>, shared: &Shared) {
-        let resumed: Vec<_> = self.machines.keys().map(|&group| Work::Resume { group }).collect();
-        for machine in self.machines.values_mut() {
-            machine.close(shared);
-        }
+        let resumed: Vec<_> = self.machines.ids().iter().map(|&group| Work::Resume { group }).collect();
+        self.machines.for_each_mut(|_, machine| machine.close(shared));
         self.accept(resumed.into_iter().chain(unprocessed), shared);
 
         while let Some(&group) = self.scheduled.front() {
@@ -362,16 +360,14 @@ impl Dispatcher {
             self.end_turn_if_idle(group, shared);
         }
 
-        for machine in self.machines.values_mut() {
-            machine.end_requests(shared);
-        }
+        self.machines.for_each_mut(|_, machine| machine.end_requests(shared));
     }
 }
 
 impl Drop for Dispatcher {
     fn drop(&mut self) {
-        for machine in std::mem::take(&mut self.machines).into_values() {
-            machine.release();
+        for group in self.machines.ids().clone() {
+            self.machines.remove(&group).map(|machine| machine.release());
         }
     }
 }

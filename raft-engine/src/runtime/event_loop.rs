@@ -4,6 +4,8 @@
 //! Frames are sent before the log write starts, so that the followers work in parallel with this server's disk
 //! (dissertation §10.2.1). Both take priority over the state machines, which the same thread calls between iterations.
 
+mod publication;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -13,9 +15,10 @@ use mio::{Events, Poll, Token};
 use raft_proto::apply::{self, Completion, PendingQuery, Report, Unknown};
 use raft_proto::client::{CommandOptions, OperatorAnswer};
 use raft_proto::endpoint::{
-    self, Abilities, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId, StartRefusal,
+    self, Abilities, Change, Consistency, Effect, Endpoint, Event, HostEvent, NotApplied, Request, RequestId,
+    StartRefusal,
 };
-use raft_proto::types::{GroupId, GroupMap, NewEntry, Time, Trim};
+use raft_proto::types::{DiskWork, DiskWorkId, GroupId, GroupMap, NewEntry, Time, Trim};
 
 use super::cell::GroupCell;
 use super::dispatch::Queue;
@@ -53,8 +56,6 @@ const POSTPONED_FOR: Duration = Duration::from_millis(100);
 const HELD_UP_AFTER: Duration = Duration::from_millis(20);
 /// The maximum poll timeout. The operating system stores it as a 32-bit number of milliseconds.
 const MAX_SLEEP: Duration = Duration::from_secs(3600);
-/// How often a witness looks for a problem, which may require visiting every group.
-const WITNESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The endpoint and the resources needed to execute its effects.
 pub(crate) struct EventLoop {
@@ -100,7 +101,11 @@ pub(crate) struct EventLoop {
     /// Stopped or deleted groups, which are removed once the endpoint has answered their last requests.
     released: Vec<GroupId>,
     /// Groups whose status needs to be published.
-    changed: Vec<GroupId>,
+    changed: Vec<(GroupId, Change)>,
+    /// The groups that have had a barrier which its caller might have answered itself.
+    read_locally: GroupMap<Arc<GroupCell>>,
+    /// The disk work among the effects that are being executed.
+    disk_work: Vec<(DiskWorkId, DiskWork)>,
     /// Groups that rejected proposals because they are overloaded.
     overloaded: BTreeSet<GroupId>,
     /// Whether the queue rejected a request and the application is waiting for capacity.
@@ -159,6 +164,8 @@ impl EventLoop {
             starting: Vec::new(),
             released: Vec::new(),
             changed: Vec::new(),
+            read_locally: GroupMap::default(),
+            disk_work: Vec::new(),
             overloaded: BTreeSet::new(),
             is_full: false,
             check_witness_at: Time(0),
@@ -194,7 +201,7 @@ impl EventLoop {
         }
 
         self.announce_capacity();
-        self.publish();
+        self.publish_iteration();
         lock(&self.shared.peers).update(&self.endpoint, &self.clock);
 
         self.inputs.trim();
@@ -237,30 +244,34 @@ impl EventLoop {
     }
 
     fn sleep(&mut self) -> io::Result<()> {
-        let now = self.clock.now();
-        let postponed = self.postponed.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
-        let deadline = self.endpoint.deadline().min(self.sockets.deadline()).min(postponed);
-        let is_busy = deadline <= now || self.sockets.is_busy() || !self.events.is_empty() || !self.inputs.is_empty();
-        let has_requests = !self.shared.inbox.may_sleep();
-        let timeout = if is_busy || has_requests { Duration::ZERO } else { deadline.since(now).min(MAX_SLEEP) };
-
-        // Skip the poll so that requests go out immediately. The next iteration will poll the sockets.
-        if has_requests && std::mem::replace(&mut self.has_polled, false) {
+        // Skip the poll so that requests, and a follower's acknowledgment of a write, go out immediately. The next
+        // iteration will poll the sockets.
+        let has_reply = !self.events.is_empty() && !self.endpoint.leads_any_group();
+        let is_urgent = has_reply || !self.shared.inbox.may_sleep();
+        if is_urgent && std::mem::replace(&mut self.has_polled, false) {
             self.polled.clear();
             return Ok(());
         }
 
+        let is_busy = is_urgent || self.sockets.is_busy() || !self.events.is_empty() || !self.inputs.is_empty();
         self.has_polled = true;
-        let result = self.poll_sockets(timeout);
+        let result = self.poll_sockets(if is_busy { Time(0) } else { self.deadline() });
         self.shared.inbox.awake();
         result
     }
 
-    /// Collects the ready sockets, waiting up to `timeout` for one to become ready.
-    fn poll_sockets(&mut self, timeout: Duration) -> io::Result<()> {
-        let latest = self.clock.now() + timeout;
+    fn deadline(&self) -> Time {
+        let postponed = self.postponed.iter().map(|(at, _)| *at).min().unwrap_or(Time::NEVER);
+        self.endpoint.deadline().min(self.sockets.deadline()).min(postponed)
+    }
+
+    /// Collects the ready sockets, waiting until `deadline` for one to become ready.
+    fn poll_sockets(&mut self, deadline: Time) -> io::Result<()> {
+        let now = self.clock.now();
+        let timeout = deadline.since(now).min(MAX_SLEEP);
         match self.poll.poll(&mut self.polled, Some(timeout)) {
-            Ok(()) => self.polled_at = self.clock.now().min(latest),
+            Ok(()) if timeout.is_zero() => self.polled_at = now,
+            Ok(()) => self.polled_at = self.clock.now().min(now + timeout),
             // This also happens when a suspended process resumes.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
             Err(error) => return Err(error),
@@ -395,6 +406,13 @@ impl EventLoop {
 
     fn request(&mut self, open: OpenRequest, request: Request, deadline: Time) {
         self.local_requests += 1;
+        let is_barrier = matches!(open.kind, RequestKind::Read);
+        if is_barrier
+            && matches!(request, Request::Read { consistency } if consistency != Consistency::Linearizable)
+            && let Some(cell) = self.cells.get(&open.group)
+        {
+            self.read_locally.insert(cell.id, cell.clone());
+        }
         let (group, request_id) = (open.group, self.open(Open::Request(open)));
         self.events.push(Event::Request { group, request_id, request, deadline: Some(deadline) });
     }
@@ -463,10 +481,10 @@ impl EventLoop {
         self.endpoint.set_wall_clock(at, time);
 
         for round in 0..ROUNDS {
-            let mut now = self.clock.now();
+            let mut now = if round == 0 { at } else { self.clock.now() };
             // A polling error can be ignored here, because the next iteration will hit it too.
             let was_held_up = now.since(self.polled_at) > HELD_UP_AFTER && !self.is_closing;
-            if was_held_up && self.poll_sockets(Duration::ZERO).is_ok() {
+            if was_held_up && self.poll_sockets(Time(0)).is_ok() {
                 self.take_polled();
                 now = self.clock.now();
             }
@@ -475,28 +493,29 @@ impl EventLoop {
                 self.endpoint.handle(now, event);
             }
             self.endpoint.flush(now);
+            self.publish_local_reads();
 
-            let effects = self.endpoint.take_effects();
-            if round > 0 && effects.is_empty() && !was_held_up {
-                break;
+            let mut effects = self.endpoint.take_effects();
+            let is_over = round > 0 && effects.is_empty() && !was_held_up;
+            if !is_over {
+                self.execute(&mut effects);
             }
-            self.execute(effects);
-            if self.events.is_empty() {
+            self.endpoint.reuse_effects(effects);
+            if is_over || self.events.is_empty() {
                 break;
             }
         }
     }
 
-    fn execute(&mut self, effects: Vec<Effect>) {
+    fn execute(&mut self, effects: &mut Vec<Effect>) {
         // Publish the status before notifying.
         if effects.iter().any(|effect| matches!(effect, Effect::Complete { .. } | Effect::HostEvent(_))) {
             self.publish();
         }
 
-        let mut disk_work = Vec::new();
-        for effect in effects {
+        for effect in effects.drain(..) {
             match effect {
-                Effect::Disk { id, work } => disk_work.push((id, work)),
+                Effect::Disk { id, work } => self.disk_work.push((id, work)),
                 Effect::Dial { connection, address, is_of_unknown_peer, is_retry } => {
                     self.sockets.servers.dial(connection, address, is_of_unknown_peer, is_retry, &mut self.events);
                 }
@@ -540,7 +559,7 @@ impl EventLoop {
         }
 
         self.sockets.write(self.clock.now(), &mut self.events);
-        for (id, work) in disk_work {
+        for (id, work) in self.disk_work.drain(..) {
             self.disk.submit(id, work);
         }
         self.flush_work();
@@ -636,50 +655,10 @@ impl EventLoop {
         self.work_of(group).push(Work::Forget { group });
         self.polled_groups -= usize::from(self.cells.get(&group).is_some_and(|cell| cell.is_polled));
         self.cells.remove(&group);
+        self.read_locally.remove(&group);
         self.publish_placement(group);
         self.postponed.retain(|(_, id)| *id != group);
         lock(&self.shared.groups).remove(&group);
-    }
-
-    fn publish_placement(&self, group: GroupId) {
-        // The endpoint may have ended the group already, which it reports in a later effect.
-        let is_ending =
-            !self.endpoint.is_started(group) && self.cells.get(&group).is_some_and(|it| it.gate.get().is_none());
-        if !is_ending {
-            self.shared.placements.publish(group, self.endpoint.placement(group));
-        }
-    }
-
-    fn publish_certificates(&mut self) {
-        let certificates = self.sockets.certificates();
-        self.endpoint.set_certificates(certificates);
-        Arc::make_mut(&mut lock(&self.shared.status)).certificates = certificates;
-    }
-
-    /// Publishes the statuses that have changed.
-    fn publish(&mut self) {
-        self.endpoint.take_changed(&mut self.changed);
-        for &id in &self.changed {
-            let Some(cell) = self.cells.get(&id).filter(|_| self.endpoint.is_started(id)) else { continue };
-            cell.publish(|status| {
-                self.endpoint.update_group_status(id, status);
-                if !status.followers.is_empty() {
-                    cell.counters.grown(self.clock.now(), status.last_index);
-                }
-            });
-        }
-
-        let mut published = lock(&self.shared.status);
-        // This clones the status only if a reader still holds the previous one.
-        let published = Arc::make_mut(&mut published);
-        self.endpoint.update_server_status(&mut published.engine);
-        published.client_credentials_expiry = self.endpoint.earliest_client_expiry().map(|at| at.0 / 1_000_000_000);
-        (published.history_bytes, published.history_age) = self.endpoint.history_size();
-        published.accept_error = self.sockets.accept_error().map(str::to_owned);
-        if self.endpoint.is_witness() && self.clock.now() >= self.check_witness_at {
-            self.check_witness_at = self.clock.now() + WITNESS_CHECK_INTERVAL;
-            published.witness_problem = self.endpoint.witness_problem();
-        }
     }
 
     /// Completes all pending requests after the server has closed, or has failed for the reason in `stopped`. Every
@@ -690,6 +669,7 @@ impl EventLoop {
             Some(_) => (Rejection::Stopped, Refused::Stopped, Unknown::Stopped, NotApplied::Stopped),
         };
         let not_applied = Completion::not_applied(not_applied);
+        self.read_locally.values().for_each(|cell| cell.applied.permit(endpoint::LocalReads::Closed));
         if let Some(reason) = stopped {
             self.shared.publish_stop(reason);
             for cell in self.cells.values() {

@@ -1,11 +1,12 @@
-//! Model checks for the state shared between a server's threads: the two queues and ownership of the event loop. Loom
-//! runs each test under every thread interleaving to verify that no item is lost or duplicated and no wakeup is missed.
+//! Model checks for the state shared between a server's threads: the two queues, ownership of the event loop and the
+//! applied position. Loom runs each test under every thread interleaving to verify that no item is lost or duplicated,
+//! no wakeup is missed, and no barrier passes early.
 //!
-//! `submission.rs`, `work_queue.rs` and `ownership.rs` are compiled a second time here, against loom's primitives.
+//! The modules that hold this state are compiled a second time here, against loom's primitives.
 
 /// Replaces `crate::os::sync` with loom's primitives. In a model, `wait` never times out.
 mod sync {
-    pub(super) use loom::sync::{Condvar, Mutex, MutexGuard};
+    pub(super) use loom::sync::{Condvar, Mutex, MutexGuard, atomic};
     use std::time::Duration;
 
     pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -32,6 +33,9 @@ mod sync {
     }
 }
 
+#[allow(dead_code, clippy::duplicate_mod, reason = "the models use only part of this module")]
+#[path = "applied.rs"]
+mod applied;
 #[allow(dead_code, clippy::duplicate_mod, reason = "the models use only part of this module")]
 #[path = "ownership.rs"]
 mod ownership;
@@ -394,4 +398,88 @@ fn the_third_thread_acquires_the_loop_when_two_wait() {
             other.join().unwrap();
         }
     });
+}
+
+mod barriers {
+    use loom::sync::Arc;
+    use loom::sync::atomic::{AtomicBool, Ordering};
+    use loom::thread;
+    use raft_proto::endpoint::{Consistency, LocalReads};
+    use raft_proto::raft::Lease;
+    use raft_proto::types::{Reached, Revision, Time};
+
+    use super::applied::AppliedState;
+
+    fn leased(read_index: u64, until: u64) -> LocalReads {
+        LocalReads::Leased(Lease { read_index, until: Time(until) })
+    }
+
+    /// Runs `write` on a state at entry 5 with revision 50, whose lineage starts at 10. Meanwhile, a caller looks
+    /// whether the writer has raised the flag, and tries a barrier at time 100. `check` gets both results.
+    fn race(
+        reads: LocalReads,
+        write: fn(&AppliedState, &AtomicBool),
+        consistency: Consistency,
+        check: fn(bool, Option<Revision>),
+    ) {
+        loom::model(move || {
+            let (state, flag) = (Arc::new(AppliedState::new()), Arc::new(AtomicBool::new(false)));
+            state.set_reached(Reached { index: 5, revision: 50 });
+            state.set_readable_from(Some(10));
+            state.permit(reads);
+
+            let (shared, raised) = (state.clone(), flag.clone());
+            let writer = thread::spawn(move || write(&shared, &raised));
+            let has_seen = flag.load(Ordering::Acquire);
+            check(has_seen, state.satisfies(consistency, || Time(100)));
+            writer.join().unwrap();
+        });
+    }
+
+    #[test]
+    fn a_lease_read_includes_a_commit_that_a_follower_has_seen() {
+        let commit = |state: &AppliedState, is_sent: &AtomicBool| {
+            state.permit(leased(6, 200));
+            is_sent.store(true, Ordering::Release);
+            state.set_reached(Reached { index: 6, revision: 60 });
+        };
+        race(leased(5, 200), commit, Consistency::Lease, |is_sent, read| assert!(!is_sent || read != Some(50)));
+    }
+
+    #[test]
+    fn a_lease_ends_before_the_successor_is_told_to_campaign() {
+        let transfer = |state: &AppliedState, is_sent: &AtomicBool| {
+            state.permit(LocalReads::Applied);
+            is_sent.store(true, Ordering::Release);
+        };
+        race(leased(5, 200), transfer, Consistency::Lease, |is_sent, read| assert!(!is_sent || read.is_none()));
+    }
+
+    #[test]
+    fn a_new_lease_is_not_combined_with_the_index_of_an_expired_one() {
+        let elect = |state: &AppliedState, _: &AtomicBool| {
+            state.permit(leased(9, 200));
+            state.set_reached(Reached { index: 9, revision: 90 });
+        };
+        race(leased(5, 90), elect, Consistency::Lease, |_, read| assert!(matches!(read, None | Some(90))));
+    }
+
+    #[test]
+    fn a_lost_revision_is_not_satisfied_by_a_later_lineage() {
+        let restore = |state: &AppliedState, _: &AtomicBool| {
+            state.set_readable_from(None);
+            state.set_readable_from(Some(1000));
+            state.set_reached(Reached { index: 7, revision: 1000 });
+        };
+        race(LocalReads::Applied, restore, Consistency::AtLeast(70), |_, read| assert_eq!(read, None));
+    }
+
+    #[test]
+    fn no_barrier_passes_once_a_restore_has_begun() {
+        let restore = |state: &AppliedState, has_begun: &AtomicBool| {
+            state.set_readable_from(None);
+            has_begun.store(true, Ordering::Release);
+        };
+        race(LocalReads::Applied, restore, Consistency::Stale, |has_begun, read| assert!(!has_begun || read.is_none()));
+    }
 }

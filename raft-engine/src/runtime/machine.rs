@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -89,6 +88,8 @@ pub(crate) struct Machine {
     /// When the current task, or part of a batch, became ready for the application.
     ready_at: Time,
     outlet: Outlet,
+    /// Whether a barrier has passed. The first one waits for the work with which the group starts.
+    has_passed_barrier: bool,
     /// The source of the first snapshot, until a snapshot has been restored.
     backup: Option<Arc<VerifiedBackup>>,
     crash_records: Arc<CrashRecords>,
@@ -142,6 +143,7 @@ impl Machine {
             known_version,
             ready_at: Time(0),
             outlet,
+            has_passed_barrier: false,
             backup,
             crash_records: resources.crash_records.clone(),
             backlog: VecDeque::new(),
@@ -190,6 +192,9 @@ impl Machine {
     fn execute<R>(&mut self, shared: &Shared, step: impl FnOnce(&mut Executor, &mut Delivery<'_>) -> R) -> R {
         let mut delivery = Delivery { outlet: &mut self.outlet, shared };
         let result = step(&mut self.executor, &mut delivery);
+        if self.has_passed_barrier {
+            delivery.outlet.cell.applied.set_readable_from(self.executor.readable_from());
+        }
         delivery.outlet.deliver();
         while let Some(reason) = delivery.outlet.panicked.take() {
             self.current = None;
@@ -223,7 +228,10 @@ impl Machine {
                     self.crash_records.set(group, self.executor.crash_record());
                     self.current = Some(Current::Evaluate);
                 }
-                apply::Task::Read { .. } => self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared),
+                apply::Task::Read { .. } => {
+                    self.has_passed_barrier = true;
+                    self.finish(apply::TaskResult::Read(Ok(Bytes::new())), shared);
+                }
                 apply::Task::Query { at } => self.current = Some(Current::Query { at, prefix: OnceLock::new() }),
                 apply::Task::Check => self.current = Some(Current::Check { has_check: true }),
                 apply::Task::BeginSnapshot { index, sessions } => match &self.backup {
@@ -516,8 +524,7 @@ impl Outlet {
 
     fn publish(&self, reached: Reached, time: AppliedTime) {
         *lock(&self.cell.applied_time) = time;
-        self.cell.applied.store(reached.index, Ordering::Release);
-        self.cell.applied_revision.store(reached.revision, Ordering::Release);
+        self.cell.applied.set_reached(reached);
     }
 }
 

@@ -9,6 +9,7 @@
 //! quorums.
 
 mod admin;
+mod applied;
 pub(crate) mod cell;
 pub(crate) mod dispatch;
 pub(crate) mod event_loop;

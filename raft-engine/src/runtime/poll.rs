@@ -234,10 +234,10 @@ impl Poller {
 
         let mut state = lock(&self.state);
         state.add(std::mem::take(&mut dispatcher.ended), shared);
-        for (&group, machine) in &mut dispatcher.machines {
+        dispatcher.machines.for_each_mut(|group, machine| {
             state.add(machine.take_ready(), shared);
             state.ready.push_back(Ready::End(group));
-        }
+        });
         state.is_ended = true;
         self.announce(state);
         debug_assert_eq!(closed, Ok(()));

@@ -672,6 +672,15 @@ impl Executor {
         (batch, &mut self.results, &mut self.queries)
     }
 
+    /// Returns the first revision of the state's lineage, if the state can serve reads through the last revision that
+    /// has been reported as applied.
+    pub fn readable_from(&self) -> Option<Revision> {
+        let is_restoring = matches!(self.running, Some(Running::Restore(_)));
+        // Only the log determines which lineage a revision belongs to.
+        let is_ahead_of_log = self.applier.included > self.applier.reached.revision;
+        (!is_restoring && !is_ahead_of_log && !self.applier.is_over()).then(|| self.applier.sessions.first_revision())
+    }
+
     /// Returns the maximum number of commands to pass to the next call of `apply`.
     pub fn max_commands(&self) -> usize {
         self.pace.max_commands(matches!(&self.running, Some(Running::Apply(batch)) if !batch.changes.is_empty()))

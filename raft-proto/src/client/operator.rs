@@ -115,6 +115,9 @@ pub enum OperatorRequest {
         #[serde(with = "nanoseconds")]
         timeout: Duration,
     },
+    /// Like `HoldSnapshot`, but fails unless the snapshot is likely to be small. It may then be held only in memory,
+    /// briefly, and for one read of the whole file.
+    HoldSmallSnapshot { through: Index },
 }
 
 impl OperatorRequest {
@@ -130,7 +133,7 @@ impl OperatorRequest {
     /// Returns the first protocol version that has this request.
     pub fn first_version(&self) -> u16 {
         match self {
-            Self::Init { .. } | Self::Revocations { .. } | Self::Discard { .. } => 3,
+            Self::Init { .. } | Self::Revocations { .. } | Self::Discard { .. } | Self::HoldSmallSnapshot { .. } => 3,
             _ => super::wire::OLDEST_VERSION,
         }
     }
@@ -144,7 +147,8 @@ impl OperatorRequest {
 
     /// Returns whether this request is restricted to backup clients.
     pub fn reads_data(&self) -> bool {
-        matches!(self, Self::HoldSnapshot { .. } | Self::ReadSnapshot { .. } | Self::CheckSnapshot)
+        matches!(self, Self::HoldSnapshot { .. } | Self::HoldSmallSnapshot { .. })
+            || matches!(self, Self::ReadSnapshot { .. } | Self::CheckSnapshot)
     }
 
     /// The maximum request size, in bytes.

@@ -14,6 +14,7 @@ use super::event_throttle::{About, Topic};
 use super::life::{Life, StopCause};
 use super::log::Log;
 use super::multi::campaigns::Campaigns;
+use super::multi::configurations::Configurations;
 use super::multi::snapshot_permits::SnapshotPermits;
 use super::multi::stalls::Stalls;
 use super::peers::Peers;
@@ -301,6 +302,7 @@ pub(super) struct Shared {
     pub(super) campaigns: Campaigns,
     pub(super) snapshot_permits: SnapshotPermits,
     pub(super) stalls: Stalls,
+    pub(super) configurations: Configurations,
     pub(super) effects: Vec<Effect>,
     pub(super) counts: Counts,
 }
@@ -319,6 +321,7 @@ impl Shared {
             campaigns,
             snapshot_permits,
             stalls,
+            configurations,
             effects,
             counts,
         } = self;
@@ -340,6 +343,7 @@ impl Shared {
             campaigns,
             snapshot_permits,
             stalls,
+            configurations,
             effects,
             counts,
         }
@@ -381,6 +385,7 @@ pub(super) struct Context<'a> {
     pub(super) campaigns: &'a mut Campaigns,
     pub(super) snapshot_permits: &'a mut SnapshotPermits,
     pub(super) stalls: &'a mut Stalls,
+    pub(super) configurations: &'a mut Configurations,
     pub(super) effects: &'a mut Vec<Effect>,
     pub(super) counts: &'a mut Counts,
 }
@@ -634,6 +639,7 @@ impl Context<'_> {
         if message.kind().first_format() > Format::FIRST && message.kind().first_format() > self.format() {
             return false;
         }
+        self.counts.messages = (self.counts.messages.0 + 1, Some(message.kind()));
         let other = self.substitute_for(message, to);
         let message = other.as_ref().unwrap_or(message);
         !self.common.life.is_stopped() && self.peers.send(self.common.id, lineage, (to, identity), message)
@@ -666,6 +672,13 @@ impl Context<'_> {
         addresses.retain(|id, _| configuration.member(*id).is_some() || self.peers.address_of(*id).is_none());
         for (&id, address) in &addresses {
             self.know_peer(id, address);
+        }
+    }
+
+    /// Tells the log how far the group has committed.
+    pub(super) fn note_commit(&mut self) {
+        if let Some(commit) = self.common.raft().map(Raft::commit_index) {
+            self.log.note_commit(self.common.id, commit);
         }
     }
 

@@ -1,6 +1,8 @@
 //! Counters of rare events since the server last started. The simulator reads them to find out which cases its seeds
 //! cover.
 
+use crate::transport::FrameKind;
+
 /// All counters of a server.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
@@ -10,6 +12,8 @@ pub(super) struct Counts {
     pub(super) suspicions: u64,
     /// See [`Endpoint::remote_requests`](super::Endpoint::remote_requests).
     pub(super) peer_requests: u64,
+    /// The number of messages that groups have tried to send, and the kind of the last one.
+    pub(super) messages: (u64, Option<FrameKind>),
 }
 
 /// Counters of rare events that are not observable in any other way.

@@ -170,7 +170,9 @@ impl Endpoint {
         self.for_each(now, &durable.bootstrapped, |group, cx| group.bootstrap.bootstrapped(cx));
         self.resume_if_new_member(now);
         for (id, write_id) in durable.write_ids {
-            self.with_group(now, id, |_, cx| _ = cx.common.run(|raft| raft.persisted(now, write_id)));
+            if let Some((_, cx)) = self.enter_briefly(now, id) {
+                cx.common.run(|raft| raft.persisted(now, write_id));
+            }
         }
         self.for_each(now, &durable.snapshots, |group, cx| group.snapshots.on_recorded(cx));
     }

@@ -13,6 +13,7 @@
 //! | `event` | The interface to the I/O layer |
 //! | `requests/` | Pending requests: deadlines, retries and session objects |
 //! | `group/` | The components of a group and the data flow between them |
+//! | `passes` | Taking the touched groups through the end of an iteration |
 //! | `context` | The state that a group component may access |
 //! | `lifecycle/` | Starting, unloading, deleting and superseding groups |
 //! | `life`, `start_refusal` | Why a group has stopped, or does not start |
@@ -52,6 +53,7 @@ mod lifecycle;
 mod log;
 mod multi;
 mod observe;
+mod passes;
 mod peer_events;
 mod peers;
 mod requests;
@@ -74,10 +76,12 @@ pub use self::event::{
     Abilities, AdminQuery, BackupSource, ConnectionId, Consistency, Effect, Event, HostEvent, Request, StartMode,
 };
 pub use self::event_throttle::{About, EventLimit, Topic};
+pub use self::multi::groups::Change;
 pub use self::observe::{Observed, ObservedEntry, answer_challenge, frame_of, raft_messages};
 pub use self::requests::outcome::{NotApplied, Outcome, RequestId, SessionHandle, Unknown};
 pub use self::settings::{InitialMember, MemberSpec, Settings};
 pub use self::start_refusal::StartRefusal;
+pub use self::status::LocalReads;
 pub use crate::apply::Report;
 pub use crate::storage::{BackupFile, BackupGroup, BackupPart, BackupReader, BackupReport, InvalidBackup};
 pub use crate::storage::{Extent, ListedFile, Listing, Packer, SnapshotReader};
@@ -98,7 +102,7 @@ use self::lifecycle::{Discards, Placements, StoredGroups};
 use self::log::Log;
 use self::multi::balance::Balance;
 use self::multi::campaigns::Campaigns;
-use self::multi::groups::Groups;
+use self::multi::groups::{Groups, Pass};
 use self::multi::snapshot_permits::SnapshotPermits;
 use self::multi::stalls::Stalls;
 use self::multi::wakeups;
@@ -108,15 +112,7 @@ use self::scrub::Scrub;
 use self::sweep::Sweep;
 use crate::storage::{Storage, StorageError, StorageOptions, TornTail};
 use crate::stored::Omissions;
-use crate::types::{Certificates, GroupId, NewEntry, ReadFiles, ServerId, Time, WallTime};
-
-/// Approximate number of entry bytes that each group sends per turn while groups are waiting for capacity on a
-/// connection.
-const SHARE_BYTES: usize = 256 << 10;
-
-/// The number of groups that go through all end-of-iteration steps together, so that their state stays in the CPU
-/// cache. All batches still share one log write and one write per connection.
-const GROUP_BATCH_SIZE: usize = 16;
+use crate::types::{Certificates, GroupId, NewEntry, ReadFiles, ServerId, Time, Trim, WallTime};
 
 /// Why a data directory could not be opened. The directory was not modified.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -168,6 +164,7 @@ pub struct Endpoint {
     damaged_tables: Option<String>,
     /// Whether nothing that requires another flush has happened since the last one.
     is_settled: bool,
+    verifies_short_passes: bool,
 }
 
 impl Endpoint {
@@ -245,6 +242,7 @@ impl Endpoint {
             campaigns: Campaigns::new(settings.campaigns, settings.election_timeout),
             snapshot_permits: SnapshotPermits::default(),
             stalls: Stalls::default(),
+            configurations: Default::default(),
             server,
             random: fastrand::Rng::with_seed(entropy::timeout_seed(seed)),
             log: Log::new(storage, omitted, creation),
@@ -281,6 +279,7 @@ impl Endpoint {
             bootstraps_no_group: None,
             damaged_tables,
             is_settled: false,
+            verifies_short_passes: false,
         })
     }
 
@@ -362,7 +361,7 @@ impl Endpoint {
                 self.report_damage(now, group);
             }
             Event::Propose { group, entries, deadline } => self.propose(now, group, entries, deadline),
-            Event::ProposeInSession { group, session, entries, deadline } => match self.enter(now, group) {
+            Event::ProposeInSession { group, session, entries, deadline } => match self.enter_briefly(now, group) {
                 Some((_, mut cx)) => group::propose_in_session(&mut cx, session, entries, deadline),
                 None => self.propose(now, group, entries, None),
             },
@@ -386,7 +385,9 @@ impl Endpoint {
                 self.complete(group, request_ids, Outcome::Unknown(Unknown::SessionExpired));
             }
             Event::Report { group, report: report @ (Report::Applied(..) | Report::Progressed(_)) } => {
-                self.with_group(now, group, |group, cx| group.report(cx, report));
+                if let Some((group, mut cx)) = self.enter_briefly(now, group) {
+                    group.report(&mut cx, report);
+                }
                 self.report_backlog(now, group);
             }
             Event::Report { group, report } => self.with_group(now, group, |group, cx| group.report(cx, report)),
@@ -459,65 +460,11 @@ impl Endpoint {
         self.scrub.advance(now, &mut self.shared);
         self.sweep.advance(now, &mut self.groups, &mut self.shared);
 
-        let touched = self.groups.take_touched();
-        let (others, last) = touched.split_at(touched.len().saturating_sub(GROUP_BATCH_SIZE));
-        for ids in others.chunks(GROUP_BATCH_SIZE) {
-            self.advance_groups(now, ids);
-            self.finish_groups(now, ids);
-        }
-
-        self.advance_groups(now, last);
-        self.shared.peers.send_frames(now, &mut self.shared.effects);
-        self.shared.log.write(now, &self.shared.settings);
-        self.finish_groups(now, last);
-        self.groups.reuse(touched);
+        self.pass_groups(now);
 
         if self.shared.peers.has_heartbeats() {
             self.shared.peers.send_heartbeats(now, &self.shared.settings, self.groups.load());
             self.shared.peers.send_frames(now, &mut self.shared.effects);
-        }
-    }
-
-    /// Lets groups queue their messages and records.
-    fn advance_groups(&mut self, now: Time, ids: &[GroupId]) {
-        self.for_each(now, ids, Group::flush);
-        for &id in ids {
-            let Some((group, mut cx)) = self.groups.enter(&mut self.shared, now, id) else { continue };
-            if !group.waits_for_leader() && !cx.common.requests.are_refused() {
-                self.forwarding.remove(&id);
-            } else {
-                self.forwarding.insert(id);
-            }
-            group.advance(&mut cx);
-        }
-        self.share_capacity(now);
-        self.log_length.limit(now, &mut self.groups, &mut self.shared, ids);
-    }
-
-    /// Lets groups deliver entries and events to the application, and updates their resource accounting.
-    fn finish_groups(&mut self, now: Time, ids: &[GroupId]) {
-        self.for_each(now, ids, Group::finish);
-        for &id in ids {
-            self.memory.count(&self.groups, id);
-            self.backlog.count(&mut self.groups, &self.shared, id);
-            self.groups.mark_processed(id);
-        }
-    }
-
-    /// Lets the groups that are waiting for capacity on a connection take turns sending until the capacity runs out.
-    fn share_capacity(&mut self, now: Time) {
-        for to in self.shared.peers.reset_granted_capacity() {
-            while let Some((id, capacity)) = self.shared.peers.next_in_queue(to) {
-                // Entering a group triggers another iteration, so avoid it if the group cannot send anything.
-                if self.groups.raft(id).is_some_and(|raft| raft.is_fetching(to)) {
-                    break;
-                }
-                let entered = self.groups.enter(&mut self.shared, now, id);
-                let served = entered.map(|(group, mut cx)| group.send_share(&mut cx, to, capacity, SHARE_BYTES));
-                if !self.shared.peers.served(to, id, capacity, served.unwrap_or_default()) {
-                    break;
-                }
-            }
         }
     }
 
@@ -526,9 +473,28 @@ impl Endpoint {
         std::mem::take(&mut self.shared.effects)
     }
 
+    /// Takes back the emptied vector of [`Endpoint::take_effects`], to save an allocation.
+    pub fn reuse_effects(&mut self, effects: Vec<Effect>) {
+        if self.shared.effects.capacity() == 0 {
+            self.shared.effects = effects;
+            self.shared.effects.trim();
+        }
+    }
+
+    /// The groups whose status or [`Endpoint::local_reads`] may have changed since the last call of
+    /// [`Endpoint::take_changed`].
+    pub fn changed(&self) -> &[GroupId] {
+        self.groups.changed()
+    }
+
     /// Replaces the contents of `changed` with the groups whose status may have changed since the last call.
-    pub fn take_changed(&mut self, changed: &mut Vec<GroupId>) {
+    pub fn take_changed(&mut self, changed: &mut Vec<(GroupId, Change)>) {
         self.groups.take_changed(changed);
+    }
+
+    /// Whether this server led any group at the end of the last iteration.
+    pub fn leads_any_group(&self) -> bool {
+        self.groups.load().leads > 0
     }
 
     /// Counts the requests from peers and clients on which this server can act even during a log write: heartbeats,
@@ -566,6 +532,11 @@ impl Endpoint {
         self.groups.enter(&mut self.shared, now, id)
     }
 
+    /// Like [`Endpoint::enter`], for an event after which a steady group needs only the short pass.
+    fn enter_briefly(&mut self, now: Time, id: GroupId) -> Option<(&mut Group, Context<'_>)> {
+        self.groups.enter_for(&mut self.shared, now, id, Pass::Short)
+    }
+
     /// Runs `step` on a group if it is started.
     fn with_group(&mut self, now: Time, id: GroupId, step: impl FnOnce(&mut Group, &mut Context<'_>)) {
         if let Some((group, mut cx)) = self.enter(now, id) {
@@ -585,7 +556,7 @@ impl Endpoint {
     }
 
     fn propose(&mut self, now: Time, id: GroupId, entries: Vec<(RequestId, NewEntry)>, deadline: Option<Time>) {
-        match self.enter(now, id) {
+        match self.enter_briefly(now, id) {
             Some((group, mut cx)) => group.begin_proposals(&mut cx, entries, deadline),
             None => self.refuse(id, entries.into_iter().map(|(request_id, _)| request_id).collect()),
         }
@@ -595,7 +566,8 @@ impl Endpoint {
         if let Request::Discard { is_accepted } = request {
             return self.discard(now, id, request_id, is_accepted, deadline.unwrap_or(Time::NEVER));
         }
-        match self.enter(now, id) {
+        let pass = if matches!(request, Request::Read { .. }) { Pass::Short } else { Pass::Full };
+        match self.groups.enter_for(&mut self.shared, now, id, pass) {
             Some((group, mut cx)) => group.request(&mut cx, request_id, request, deadline),
             None => match request {
                 Request::Stop => self.complete(id, vec![request_id], Outcome::GroupStopped),

@@ -11,7 +11,7 @@ use super::bootstrap::stages::Bootstrap;
 use super::context::Shared;
 use super::event::ConnectionId;
 use super::event_throttle::{About, Topic};
-use super::multi::groups::Slot;
+use super::multi::groups::{Pass, Slot};
 use super::peers::validation::{self, GroupViolation};
 use super::peers::{Announcement, Ended, Established};
 use crate::client::wire::PREFACE;
@@ -425,11 +425,36 @@ impl Endpoint {
             }
             message => {
                 if self.admits(now, connection, id, peer, &message) {
-                    self.with_group(now, id, |group, cx| group.member_message(cx, connection, peer.id, message));
+                    self.deliver_message(now, connection, peer.id, id, message);
                 }
             }
         }
         false
+    }
+
+    /// Passes an admitted message to its group.
+    fn deliver_message(
+        &mut self,
+        now: Time,
+        connection: ConnectionId,
+        from: ServerId,
+        id: GroupId,
+        message: PeerMessage,
+    ) {
+        let pass = match message {
+            PeerMessage::Raft(
+                Message::Append { .. }
+                | Message::AppendReply { .. }
+                | Message::Heartbeat { .. }
+                | Message::HeartbeatReply { .. },
+            )
+            | PeerMessage::Forward { .. }
+            | PeerMessage::ReadIndex { .. } => Pass::Short,
+            _ => Pass::Full,
+        };
+        if let Some((group, mut cx)) = self.groups.enter_for(&mut self.shared, now, id, pass) {
+            group.member_message(&mut cx, connection, from, message);
+        }
     }
 
     /// Whether a peer message should be delivered to a group. Closes the connection if a correct server would never
@@ -518,9 +543,7 @@ impl Endpoint {
         let is_routine = self.groups.raft(id).is_some_and(|raft| raft.is_routine(from, &message));
         let quiet = if is_routine { self.groups.enter_quietly(&mut self.shared, now, id) } else { None };
         let Some(mut cx) = quiet else {
-            self.with_group(now, id, |group, cx| {
-                group.member_message(cx, connection, from, PeerMessage::Raft(message))
-            });
+            self.deliver_message(now, connection, from, id, PeerMessage::Raft(message));
             return false;
         };
 
@@ -543,8 +566,7 @@ impl Endpoint {
 
         self.groups.update_timer(id);
         if is_acknowledgement {
-            // Acknowledgments are visible in the group status.
-            self.groups.note_change(id);
+            self.groups.note_acknowledgment(id);
         }
         if has_failed {
             self.groups.touch(id);

@@ -2,10 +2,34 @@
 
 use super::Endpoint;
 use super::context::Shared;
-use crate::raft::Raft;
+use crate::raft::{Lease, Raft};
 use crate::types::{Certificates, GroupId, GroupStatus, RELEASE, Role, ServerHealth, ServerId, ServerStatus, Time};
 
+/// The reads that a group's state machine could serve right now without involving the endpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LocalReads {
+    /// None, because the endpoint would reject them.
+    Closed,
+    /// Stale reads, and reads of revisions that it has applied.
+    Applied,
+    /// Those, and lease reads.
+    Leased(Lease),
+}
+
 impl Endpoint {
+    /// Which reads a group may serve without the endpoint. The answer must take effect before any frame is sent or any
+    /// entry is applied. Apart from the renewal of a lease, it changes only for groups in [`Endpoint::changed`].
+    pub fn local_reads(&self, id: GroupId) -> LocalReads {
+        let Some(slot) = self.groups.get(id).filter(|_| self.shared.server.is_running()) else {
+            return LocalReads::Closed;
+        };
+        let Some(raft) = slot.common.raft().filter(|raft| !raft.is_suspended() && !raft.awaits_first_snapshot()) else {
+            return LocalReads::Closed;
+        };
+        let is_stalled = || self.shared.log.stall_reason().is_some() || slot.common.outdated.is_some();
+        raft.lease().filter(|_| !is_stalled()).map_or(LocalReads::Applied, LocalReads::Leased)
+    }
+
     /// Whether a group has been started and has not shut down yet.
     pub fn is_started(&self, id: GroupId) -> bool {
         self.groups.get(id).is_some()

@@ -89,4 +89,11 @@ impl Raft {
             peer.commit_wanted = peer.commit_wanted.max(index);
         }
     }
+
+    /// Sends the commit index to the peers that are waiting for it, without waiting for [`Raft::flush`].
+    pub fn send_awaited_commits(&mut self, now: Time) {
+        if let Some((leader, replica)) = self.leading() {
+            leader.send_awaited_commits(replica, now);
+        }
+    }
 }

@@ -20,6 +20,15 @@ use std::time::Duration;
 use super::{Leader, Raft};
 use crate::types::{Index, ServerId, Term, Time};
 
+/// A leader's permission to serve reads without a round trip.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lease {
+    /// The entry that the state machine must have applied.
+    pub read_index: Index,
+    /// When the lease expires.
+    pub until: Time,
+}
+
 /// A follower's promise not to help elect another leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Promise {
@@ -117,6 +126,11 @@ impl Raft {
     /// `now`. The caller must sample `now` after the read has arrived. If the result is `None`, fall back to
     /// [`Raft::read`].
     pub fn read_by_lease(&self, now: Time) -> Option<Index> {
+        self.lease().filter(|lease| now < lease.until).map(|lease| lease.read_index)
+    }
+
+    /// This leader's lease, which may have expired.
+    pub fn lease(&self) -> Option<Lease> {
         let (leader, replica) = (self.leadership()?, &self.replica);
         let commit = leader.known_commit(replica).filter(|_| replica.is_configuration_committed())?;
         if leader.is_lease_void || replica.configuration().settings.lease.is_zero() {
@@ -124,7 +138,7 @@ impl Raft {
         }
 
         let promised_until = leader.agreed(replica, Time::NEVER.0, |peer| peer.promised_until.0);
-        (now < Time(promised_until)).then_some(commit)
+        Some(Lease { read_index: commit, until: Time(promised_until) })
     }
 }
 

@@ -103,6 +103,7 @@ pub use durability::WriteId;
 pub use effect::{ChangeEnd, Effect, Persist, TransferEnd};
 pub use evaluation::Reservation;
 pub use joint::{Directories, Directory, id_in_use};
+pub use lease::Lease;
 pub use log_time::MAX_PAUSE;
 pub use membership::ChangeRefusal;
 pub use options::{Options, Restored};
@@ -440,6 +441,13 @@ impl Raft {
     /// Returns the effects produced since the last call. The caller must execute them in order.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.replica.effects)
+    }
+
+    /// Takes back the emptied vector of [`Raft::take_effects`], to save an allocation.
+    pub fn reuse_effects(&mut self, effects: Vec<Effect>) {
+        if self.replica.effects.capacity() == 0 {
+            self.replica.effects = effects;
+        }
     }
 
     // ---- access to the leader state, borrowed once per event ----

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{Raft, RoleState, quorum};
 use crate::types::{
-    Configuration, Entry, EntryKind, HardState, Index, LogTime, Position, Priority, Reached, Revision, Role, ServerId,
-    Term, Time,
+    Configuration, Entry, EntryKind, HardState, Index, LogProgress, LogTime, Position, Priority, Reached, Revision,
+    Role, ServerId, Term, Time,
 };
 
 impl Raft {
@@ -122,6 +122,23 @@ impl Raft {
     /// The current configuration, which is the last one appended (§6).
     pub fn configuration(&self) -> &Arc<Configuration> {
         self.replica.configuration()
+    }
+
+    /// Replaces the current configuration with an equal one.
+    pub fn share_configuration(&mut self, equal: Arc<Configuration>) {
+        let (_, own) = self.replica.configurations.last_mut().expect("a bootstrapped group has a configuration");
+        assert_eq!(*own, equal);
+        *own = equal;
+    }
+
+    /// How far the log has advanced.
+    pub fn progress(&self) -> LogProgress {
+        LogProgress {
+            commit_index: self.commit_index(),
+            delivered_index: self.delivered_index(),
+            last_index: self.last().index,
+            durable_index: self.durable_index(),
+        }
     }
 
     /// All retained configurations with their log indexes. The last one is in effect.

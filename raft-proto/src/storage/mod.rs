@@ -72,6 +72,7 @@ pub use self::history::HistoryLimits;
 pub(crate) use self::history::reader::{BaseSnapshot, GroupHistory};
 pub(crate) use self::history::verify::corrupt_history;
 pub use self::recovery::opening::Owner;
+pub(crate) use self::snapshots::encode_snapshot;
 
 use self::format::manifest::Manifest;
 use self::format::state::State;

@@ -73,6 +73,13 @@ impl<V> GroupMap<V> {
         self.ids.iter().map(|id| (id, &self.values[id]))
     }
 
+    /// Calls `visit` with each value, in ID order.
+    pub fn for_each_mut(&mut self, mut visit: impl FnMut(GroupId, &mut V)) {
+        for id in &self.ids {
+            visit(*id, self.values.get_mut(id).expect("every ID has a value"));
+        }
+    }
+
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }

@@ -68,7 +68,7 @@ pub use priority::Priority;
 pub use restrictions::Restrictions;
 pub use revocation::{Readmission, Revocation};
 pub use session::{PortableSession, SessionId, SessionKey, SessionKeyError};
-pub use status::{ClientCounts, GroupStatus, GroupSummary, Role, ServerStatus};
+pub use status::{ClientCounts, GroupStatus, GroupSummary, LogProgress, Role, ServerStatus};
 pub(crate) use text::{cut, received, to_plain};
 pub use text::{is_plain, to_log_lines, truncated};
 pub use time::{LeaderContact, LogClock, LogTime, Time, WallTime};

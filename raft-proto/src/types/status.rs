@@ -41,6 +41,24 @@ impl fmt::Display for Role {
     }
 }
 
+/// The fields of a [`GroupStatus`] that change with every entry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the fields are those of `GroupStatus`")]
+pub struct LogProgress {
+    pub commit_index: Index,
+    pub delivered_index: Index,
+    pub last_index: Index,
+    pub durable_index: Index,
+}
+
+impl LogProgress {
+    /// Overwrites these fields in an earlier status.
+    pub fn update(&self, status: &mut GroupStatus) {
+        (status.commit_index, status.delivered_index) = (self.commit_index, self.delivered_index);
+        (status.last_index, status.durable_index) = (self.last_index, self.durable_index);
+    }
+}
+
 /// The status of a group on this server.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]

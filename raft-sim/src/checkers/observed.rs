@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use raft_proto::endpoint::{Endpoint, Event, LocalServer, Observed, RequestId, Role, StartMode};
+use raft_proto::endpoint::{Endpoint, Event, LocalReads, LocalServer, Observed, RequestId, Role, StartMode};
 use raft_proto::memory_disk::SyncedFiles;
-use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Format, Index, Message, Priority, Time};
+use raft_proto::types::{AppendOutcome, Configuration, FIRST_INDEX, Format, GroupId, Index, Message, Priority, Time};
 
 use super::history::{Ended, Request};
 use super::invariants::{EntryId, Seen, at as server_at};
@@ -48,6 +48,33 @@ fn moment_of(
     })
 }
 
+/// Publishes the local reads of the groups that have changed, as the event loop does, and checks that no other group
+/// has lost a permission that is still published.
+fn check_local_reads(world: &mut World, server: usize, changed: &[GroupId]) -> Checked {
+    let Some(process) = &mut world.servers[server].process else { return Ok(()) };
+    if world.profile.features.has(Feature::ManyGroups) {
+        return Ok(());
+    }
+
+    for (group, published) in process.local_reads.iter_mut().enumerate() {
+        let current = process.endpoint.local_reads(group_id(group));
+        let is_covered = match (*published, current) {
+            (LocalReads::Closed, _) | (LocalReads::Applied, LocalReads::Applied | LocalReads::Leased(_)) => true,
+            (LocalReads::Leased(old), LocalReads::Leased(new)) => {
+                old.read_index == new.read_index && old.until <= new.until
+            }
+            _ => false,
+        };
+        if changed.contains(&group_id(group)) {
+            *published = current;
+        } else if !is_covered {
+            let what = format!("server {server}, group {group}: {published:?} is published, but {current:?} holds");
+            return Err(Violation::new("callers answer only the barriers that the endpoint would", what));
+        }
+    }
+    Ok(())
+}
+
 /// Checks a server's groups after an iteration. In runs with hundreds of groups, only those that the iteration
 /// touched are checked.
 pub(crate) fn check_observed(world: &mut World, server: usize, was_ready: bool) -> Checked {
@@ -55,6 +82,8 @@ pub(crate) fn check_observed(world: &mut World, server: usize, was_ready: bool) 
     if let Some(process) = &mut world.servers[server].process {
         process.endpoint.take_changed(&mut changed);
     }
+    let mut changed = Vec::from_iter(changed.into_iter().map(|(id, _)| id));
+    check_local_reads(world, server, &changed)?;
     if !world.profile.features.has(Feature::ManyGroups) || !was_ready {
         changed = (0..world.profile.groups).map(group_id).collect();
     }

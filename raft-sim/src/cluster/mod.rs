@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use raft_proto::endpoint::{Abilities, ConnectionId, Endpoint, Event, ForwardCounts, RareCounts, Settings};
+use raft_proto::endpoint::{Abilities, ConnectionId, Endpoint, Event, ForwardCounts, LocalReads, RareCounts, Settings};
 use raft_proto::memory_disk::{Disk, IoQueues};
 use raft_proto::types::{GroupId, Identity, Lineage, ServerId, Time};
 
@@ -59,6 +59,8 @@ pub(crate) use crate::checkers::violation::Checked;
 /// A running process.
 pub(crate) struct Process {
     pub(crate) endpoint: Endpoint,
+    /// For each group, the reads that the event loop would let callers answer themselves.
+    pub(crate) local_reads: Vec<LocalReads>,
     /// The settings that the endpoint was opened with.
     pub(crate) settings: Settings,
     /// What its state machines support.

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_proto::endpoint::{Abilities, Endpoint, Event, ForwardCounts, LocalServer, MemberSpec, RareCounts, StartMode};
+use raft_proto::endpoint::{
+    Abilities, Endpoint, Event, ForwardCounts, LocalReads, LocalServer, MemberSpec, RareCounts, StartMode,
+};
 use raft_proto::memory_disk::{Ending, is_undone};
 use raft_proto::types::{ClusterId, DiskDone, DiskWorkId, ResourceShortage, Time, VersionRange};
 
@@ -63,7 +65,7 @@ impl World {
         let this = &mut self.servers[server];
         this.epoch += 1;
         let opened = Endpoint::open(settings.clone(), me, &mut this.disk, seed);
-        let endpoint = match opened {
+        let mut endpoint = match opened {
             Ok(endpoint) => endpoint,
             Err(error) if self.handle_rejection(server, Rejection::Directory(&error)) => return Ok(()),
             Err(error) => {
@@ -72,9 +74,15 @@ impl World {
             }
         };
 
+        // The check runs the skipped components after all, so half of the processes do without it.
+        if seed[0] % 2 == 0 {
+            endpoint.verify_short_passes();
+        }
+
         let groups = self.profile.groups;
         this.process = Some(Process {
             endpoint,
+            local_reads: vec![LocalReads::Closed; groups],
             settings,
             abilities,
             clock_offset,

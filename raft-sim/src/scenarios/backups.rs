@@ -211,8 +211,8 @@ fn arrive(world: &mut World, query: Query) -> Checked {
     if is_paused || running.as_ref().is_none_or(|running| is_cut_off(world, running.machine, server)) {
         return Ok(());
     }
-    for (call, request) in (first_call..).zip(query.requests) {
-        world.feed(server, Event::Operate { call, group: query.group, request: request.into() })?;
+    for (call, (group, request)) in (first_call..).zip(query.requests) {
+        world.feed(server, Event::Operate { call, group, request: request.into() })?;
     }
     Ok(())
 }

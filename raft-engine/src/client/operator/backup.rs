@@ -122,7 +122,7 @@ impl Connections {
         let open = self.open.remove(&query.address).filter(is_usable);
         let mut connection = open.map_or_else(dial, Ok).map_err(describe)?;
 
-        let answers = connection.ask_all(query.group, &query.requests, query.timeout).map_err(describe)?;
+        let answers = connection.ask_all(&query.requests, query.timeout).map_err(describe)?;
         self.open.insert(query.address.clone(), connection);
         Ok(answers)
     }

@@ -155,18 +155,17 @@ impl Connection {
     /// silent for `timeout`, so that a slow link does not fail a large response.
     pub(super) fn ask_all(
         &mut self,
-        group: GroupId,
-        requests: &[OperatorRequest],
+        requests: &[(GroupId, OperatorRequest)],
         timeout: Duration,
     ) -> Result<Vec<OperatorAnswer>, OperatorError> {
-        if !requests.iter().all(|request| self.supports(request)) {
+        if !requests.iter().all(|(_, request)| self.supports(request)) {
             let reason = NotApplied::InvalidState("the server's release does not have this request".into());
             return Ok(vec![OperatorAnswer::Ended(Outcome::NotApplied(reason)); requests.len()]);
         }
 
         let first = self.calls + 1;
-        for request in requests {
-            self.send(group, request, Deadline::after(timeout))?;
+        for (group, request) in requests {
+            self.send(*group, request, Deadline::after(timeout))?;
         }
 
         let mut answers = BTreeMap::new();

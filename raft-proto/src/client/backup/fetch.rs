@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::prefetch::Prefetch;
 use super::survey::Survey;
 use super::{Answers, Plan, Query, Step, describe};
 use crate::client::{OperatorAnswer, OperatorRequest, StoredLog};
@@ -16,7 +17,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// The time that a member gets to report its own timeout, which explains more than silence does.
 const REPORT_TIME: Duration = Duration::from_secs(1);
 /// Minimum and maximum of the delay between requests to a member that is preparing a snapshot. It doubles each time.
-const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
+pub(super) const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
 
 /// A server that has the group.
 #[derive(Debug)]
@@ -74,6 +75,7 @@ pub(super) struct Fetch {
     poll_delay: Duration,
     /// Whether too few replicas have confirmed the snapshot that is being read.
     pub(super) is_unconfirmed: bool,
+    pub(super) prefetch: Prefetch,
 }
 
 impl Fetch {
@@ -86,6 +88,7 @@ impl Fetch {
             ask_at: None,
             poll_delay: Duration::ZERO,
             is_unconfirmed: false,
+            prefetch: Prefetch::default(),
         }
     }
 
@@ -107,13 +110,28 @@ impl Fetch {
         match self.ask_at {
             Some(at) if now < at => return Ok(Step::Wait(at)),
             Some(_) => {}
-            // Asking a server that is not a member, or one that has hung before, is likely to cost a timeout.
-            None => self.sources.sort_by_key(|source| {
-                (!source.was_running, !source.was_member, survey.servers[source.server].failures)
-            }),
+            None => _ = self.choose_first_source(survey),
         }
         self.ask_at = Some(now);
         Ok(Step::Ask(self.next_query(plan, survey)))
+    }
+
+    /// Sorts the sources by preference, and returns the first one's index in the survey if it was running the group.
+    pub(super) fn choose_first_source(&mut self, survey: &Survey) -> Option<usize> {
+        // Asking a server that is not a member, or one that has hung before, is likely to cost a timeout.
+        self.sources.sort_by_key(|it| (!it.was_running, !it.was_member, survey.servers[it.server].failures));
+        self.sources.first().filter(|source| source.was_running).map(|source| source.server)
+    }
+
+    /// The group's lineage on the preferred source.
+    pub(super) fn first_lineage(&self) -> Lineage {
+        self.sources[0].lineage
+    }
+
+    /// Takes the response to the next query, if that belongs to the first attempt and has been prefetched.
+    pub(super) fn take_prefetched(&mut self) -> Option<OperatorAnswer> {
+        let source = self.sources.first().filter(|_| self.attempts == 0)?;
+        self.prefetch.take_answer(source.server)
     }
 
     /// Returns a query that reads one byte of the snapshot that is being copied, if there is one.
@@ -152,7 +170,8 @@ impl Fetch {
     fn query(&self, plan: &Plan, survey: &Survey, requests: Vec<OperatorRequest>) -> Query {
         let server = &survey.servers[self.sources[self.turn()].server];
         let (address, server) = (server.address.clone(), Some(server.id));
-        Query { address, server, group: self.group, requests, timeout: plan.timeout }
+        let requests = requests.into_iter().map(|request| (self.group, request)).collect();
+        Query { address, server, requests, timeout: plan.timeout }
     }
 
     /// The index of the current source.

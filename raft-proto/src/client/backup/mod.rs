@@ -1,13 +1,14 @@
 //! Takes a backup: decides which groups it contains, which member provides each of them, and when to give up.
 //!
 //! A [`Backup`] first asks the servers what their data directories contain (`survey.rs`), and then copies one group
-//! after another (`fetch.rs`). It does not perform I/O or read a clock. `raftctl`, an application's own backup call and
+//! after another (`fetch.rs`), asking for small ones in advance (`prefetch.rs`). It does not perform I/O or read a clock. `raftctl`, an application's own backup call and
 //! the simulator all drive it in the same way: take the output if there is room for it, and execute the next [`Step`].
 //!
 //! Architecture invariant: a backup succeeds only if every group that the survey found with data is included, deleted,
 //! or listed as omitted. A copy includes every command that was acknowledged before the backup began.
 
 mod fetch;
+mod prefetch;
 mod survey;
 
 use std::collections::VecDeque;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::fetch::{Fetch, Fetched};
+use self::prefetch::{Prefetch, Prefetcher};
 use self::survey::Survey;
 use super::{OperatorAnswer, OperatorRequest};
 use crate::storage::{AbsentGroups, BackupHead, BackupReport, BackupWriter};
@@ -53,10 +55,8 @@ pub struct Query {
     pub address: String,
     /// The server that is expected at that address, if it is known.
     pub server: Option<ServerId>,
-    /// The group that the requests concern.
-    pub group: GroupId,
-    /// At least one request, and fewer than [`OperatorRequest::MAX_CALLS`].
-    pub requests: Vec<OperatorRequest>,
+    /// At least one request, and fewer than [`OperatorRequest::MAX_CALLS`], each with the group that it concerns.
+    pub requests: Vec<(GroupId, OperatorRequest)>,
     /// The query fails if the server is silent for this long.
     pub timeout: Duration,
 }
@@ -116,6 +116,7 @@ pub struct Backup {
     survey: Survey,
     /// The groups that remain to be copied, starting with the current one. `None` during the survey.
     fetches: Option<VecDeque<Fetch>>,
+    prefetcher: Prefetcher,
     absent: AbsentGroups,
     writer: BackupWriter,
     result: Option<Result<BackupReport, IncompleteBackup>>,
@@ -131,6 +132,7 @@ impl Backup {
         Self {
             survey: Survey::new(&plan.addresses),
             fetches: None,
+            prefetcher: Prefetcher::default(),
             absent: AbsentGroups::default(),
             writer: BackupWriter::new(BackupHead::new(plan.cluster.clone(), plan.began_at)),
             result: None,
@@ -173,12 +175,19 @@ impl Backup {
             return self.step(now);
         };
 
-        match fetches.front_mut() {
-            Some(fetch) => fetch.step(now, &self.plan, &self.survey).unwrap_or_else(|reasons| self.give_up(reasons)),
-            None => {
-                self.result = Some(self.writer.finish(std::mem::take(&mut self.absent)).ok_or(IncompleteBackup::Empty));
+        if let Some(step) = self.prefetcher.step(now, &self.plan, &self.survey, fetches) {
+            return step;
+        }
+        let Some(fetch) = fetches.front_mut() else {
+            self.result = Some(self.writer.finish(std::mem::take(&mut self.absent)).ok_or(IncompleteBackup::Empty));
+            return Step::Wait(now);
+        };
+        match fetch.step(now, &self.plan, &self.survey) {
+            Ok(Step::Ask(_)) if let Some(answer) = fetch.take_prefetched() => {
+                self.answered(now, Ok(vec![answer]));
                 Step::Wait(now)
             }
+            step => step.unwrap_or_else(|reasons| self.give_up(reasons)),
         }
     }
 
@@ -191,6 +200,9 @@ impl Backup {
         }
 
         let Some(fetches) = &mut self.fetches else { return self.survey.answered(answers) };
+        if self.prefetcher.is_asking() {
+            return self.prefetcher.answered(now, &self.plan, fetches, answers);
+        }
         let fetch = fetches.front_mut().expect("a query is pending");
         let group = fetch.group;
         match fetch.answered(now, &self.plan, answers, (&mut self.survey, &mut self.writer, &mut self.warnings)) {
@@ -211,7 +223,10 @@ impl Backup {
 
     fn end_survey(&mut self) {
         match self.survey.conclude(&self.plan) {
-            Ok((fetches, absent)) => {
+            Ok((mut fetches, absent)) => {
+                if let [only] = fetches.make_contiguous() {
+                    only.prefetch = Prefetch::none();
+                }
                 self.warnings.extend(fetches.iter().flat_map(|fetch| self.survey.left_behind(fetch.group)));
                 (self.fetches, self.absent) = (Some(fetches), absent);
                 let silent = self.survey.reasons().into_iter();

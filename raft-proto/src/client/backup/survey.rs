@@ -121,7 +121,7 @@ impl Survey {
             }
         };
         let address = self.addresses.get(self.asked)?.clone();
-        Some(Query { address, server, group: GroupId(0), requests: vec![request], timeout: plan.timeout })
+        Some(Query { address, server, requests: vec![(GroupId(0), request)], timeout: plan.timeout })
     }
 
     /// Handles the result of [`Survey::query`].

@@ -325,6 +325,13 @@ fn the_encoding_of_revocations_is_pinned() {
 }
 
 #[test]
+fn the_request_for_a_small_snapshot_is_pinned_and_restricted() {
+    let request = OperatorRequest::HoldSmallSnapshot { through: 18 };
+    assert_eq!(hex(&codec::encode(&request)), "1a000000 1200000000000000".replace(' ', ""));
+    assert!(request.reads_data() && request.first_version() == 3);
+}
+
+#[test]
 fn operator_wire_encoding_is_pinned() {
     let pinned = |name| VALUES.iter().find(|(known, _)| *known == name).unwrap().1.replace(' ', "");
     for (name, request) in requests() {

@@ -35,7 +35,7 @@ impl Memory {
         let bytes = raft.cache_bytes();
         let cached = self.groups.get_or_default(id);
         self.total_bytes = self.total_bytes - cached.bytes + bytes;
-        if bytes > cached.bytes || (bytes > 0 && cached.place == 0) {
+        if (bytes > cached.bytes && cached.place != self.clock) || (bytes > 0 && cached.place == 0) {
             self.order.remove(&cached.place);
             self.clock += 1;
             cached.place = self.clock;

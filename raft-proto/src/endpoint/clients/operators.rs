@@ -37,6 +37,7 @@ fn request_to_group(request: OperatorRequest) -> Option<(Request, Option<Duratio
         | OperatorRequest::Metrics
         | OperatorRequest::Settings
         | OperatorRequest::HoldSnapshot { .. }
+        | OperatorRequest::HoldSmallSnapshot { .. }
         | OperatorRequest::ReadSnapshot { .. }
         | OperatorRequest::Inventory { .. }
         | OperatorRequest::CheckSnapshot
@@ -143,8 +144,10 @@ impl Endpoint {
             OperatorRequest::Delete { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupDeleted),
             OperatorRequest::Discard { .. } if self.is_deleted(group) => OperatorAnswer::Ended(Outcome::GroupStopped),
             _ if self.is_deleted(group) => refused(NotApplied::Deleted),
-            OperatorRequest::HoldSnapshot { through } => {
-                let held = self.enter(now, group).map(|(group, mut cx)| group.hold_snapshot(&mut cx, through));
+            OperatorRequest::HoldSnapshot { through } | OperatorRequest::HoldSmallSnapshot { through } => {
+                let is_small = matches!(request, OperatorRequest::HoldSmallSnapshot { .. });
+                let held =
+                    self.enter(now, group).map(|(group, mut cx)| group.hold_snapshot(&mut cx, through, is_small));
                 held.unwrap_or_else(|| Err(not_started())).unwrap_or_else(refused)
             }
             OperatorRequest::ReadSnapshot { crc, offset, bytes } => {
@@ -174,6 +177,9 @@ impl Endpoint {
 
     fn read_for_backup(&mut self, now: Time, caller: Caller, group: GroupId, piece: (u32, u64, u32)) {
         let request_id = self.clients.begin(Pending::Other(caller));
+        if let Some(file) = self.enter(now, group).and_then(|(group, _)| group.snapshots.take_small(piece)) {
+            return self.clients.snapshot_read(request_id, Ok(file));
+        }
         let is_begun =
             self.enter(now, group).is_some_and(|(group, mut cx)| group.snapshots.read_held(&mut cx, request_id, piece));
         if !is_begun {

@@ -70,6 +70,8 @@ pub(super) struct Confirmation {
     through: Index,
     attempts: u32,
     polled_at: Time,
+    /// Whether the snapshot stays in memory (`snapshots/small.rs`).
+    is_small: bool,
 }
 
 impl Confirmation {
@@ -94,10 +96,12 @@ impl Confirmation {
         self.stage = Stage::Idle;
     }
 
-    /// Starts a new confirmation, unless the current one serves a backup through this entry.
-    fn want(&mut self, cx: &Context<'_>, through: Index) {
+    /// Starts a new confirmation, unless the current one serves a backup through this entry. A stored snapshot also
+    /// serves a backup that accepts one in memory.
+    fn want(&mut self, cx: &Context<'_>, through: Index, accepts_small: bool) {
         let is_abandoned = cx.now.since(std::mem::replace(&mut self.polled_at, cx.now)) > ABANDONED_AFTER;
         let serves = match self.stage {
+            _ if self.is_small && !accepts_small => false,
             Stage::Idle => false,
             Stage::Asking { .. } | Stage::CatchingUp { .. } => !is_abandoned,
             Stage::Skipped(_) => !is_abandoned && through <= self.through,
@@ -109,6 +113,8 @@ impl Confirmation {
         };
 
         if !serves {
+            // A backup that needs a stored snapshot may still be polling, and must not be displaced forever.
+            self.is_small = accepts_small && (self.is_small || is_abandoned || matches!(self.stage, Stage::Idle));
             (self.stage, self.attempts, self.through) = (Stage::Asking { asked_at: None }, 0, 0);
         }
         self.through = self.through.max(through);
@@ -116,13 +122,22 @@ impl Confirmation {
 }
 
 impl Group {
-    /// Handles a backup's repeated request for a snapshot that includes the entry at `through`.
-    pub(crate) fn hold_snapshot(&mut self, cx: &mut Context<'_>, through: Index) -> Result<OperatorAnswer, NotApplied> {
+    /// Handles a backup's repeated request for a snapshot that includes the entry at `through`. If `is_small` is set, the
+    /// request fails unless the snapshot is likely to be small.
+    pub(crate) fn hold_snapshot(
+        &mut self,
+        cx: &mut Context<'_>,
+        through: Index,
+        is_small: bool,
+    ) -> Result<OperatorAnswer, NotApplied> {
         cx.check_open()?;
         if cx.is_suspended() {
             return Err(resynchronizing());
         }
-        self.confirmation.want(cx, through);
+        if is_small && !self.snapshots.may_be_small(cx) {
+            return Err(NotApplied::TooLarge);
+        }
+        self.confirmation.want(cx, through, is_small);
         let Some((through, verdict)) = self.confirm(cx, through) else {
             // Beginning the snapshot counts as progress.
             let is_taken = matches!(self.confirmation.stage, Stage::Taken(_));
@@ -130,7 +145,8 @@ impl Group {
         };
 
         let is_disputed = self.digests.status().is_some_and(|check| check.result() == CheckResult::Split);
-        let answer = self.snapshots.hold(cx, through, is_disputed, verdict == Verdict::Unconfirmed)?;
+        let flags = (is_disputed, verdict == Verdict::Unconfirmed);
+        let answer = self.snapshots.hold(cx, through, flags, self.confirmation.is_small)?;
         if matches!(answer, OperatorAnswer::Held { .. }) {
             self.confirmation.attempts = 0;
             if matches!(self.confirmation.stage, Stage::Skipped(_)) {
@@ -176,7 +192,7 @@ impl Group {
                 }
                 None
             }
-            Stage::Taken(taken) if !self.snapshots.has_or_takes(cx, taken.index) => {
+            Stage::Taken(taken) if !self.snapshots.has_or_takes(cx, taken.index, self.confirmation.is_small) => {
                 self.try_confirming_again();
                 None
             }
@@ -212,12 +228,13 @@ impl Group {
 
     /// Called right after a batch that ends with a digest request or a check result has been delivered.
     pub(super) fn confirm_at(&mut self, cx: &mut Context<'_>, entry: &Entry) {
-        let Confirmation { stage, through, polled_at, .. } = &mut self.confirmation;
+        let Confirmation { stage, through, polled_at, is_small, .. } = &mut self.confirmation;
         match stage {
             Stage::Asking { .. } | Stage::CatchingUp { .. }
                 if entry.index >= *through && cx.now.since(*polled_at) <= ABANDONED_AFTER =>
             {
-                let has_begun = DigestKind::requested_by(entry).is_some() && self.snapshots.take_now_for_backup(cx);
+                let has_begun =
+                    DigestKind::requested_by(entry).is_some() && self.snapshots.take_now_for_backup(cx, *is_small);
                 if has_begun {
                     *stage = Stage::Taken(Taken { index: entry.index, digested: None, result: None });
                 }

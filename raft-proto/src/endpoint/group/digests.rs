@@ -160,6 +160,11 @@ impl Digests {
         }
     }
 
+    /// Whether no check is in progress.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.check.as_ref().is_none_or(|it| it.conclusion.is_some() && it.request_id.is_none() && !it.has_news)
+    }
+
     /// Handles an operator's request for a consistency check. It takes the place of an automatic check in progress.
     pub(crate) fn check(
         &mut self,

@@ -102,7 +102,7 @@ impl Group {
 
     /// Updates admission control with the progress of the log. A backlog is not a sign of overload while the state
     /// machine is catching up, the leader is unknown or the disk has stalled, so admission control then starts over.
-    fn observe_backlog(&self, cx: &mut Context<'_>) {
+    pub(super) fn observe_backlog(&self, cx: &mut Context<'_>) {
         let is_serving = self.health.is_caught_up() && cx.common.leader().is_some() && cx.stall_reason().is_none();
         let evaluates = cx.common.raft().is_some_and(|raft| raft.evaluates());
         let forwarded = if evaluates { self.forwarding.unanswered_requests() } else { 0 };
@@ -326,6 +326,7 @@ impl Group {
                 self.health.speed.progressed(cx, None);
                 self.digests.restored(cx, index);
                 self.confirmation.reset();
+                self.snapshots.forget_small();
                 self.apply.restored(cx, index);
                 cx.release_reads();
             }

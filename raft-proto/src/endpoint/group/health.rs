@@ -174,6 +174,13 @@ impl Health {
         self.catch_up == CatchUp::Done
     }
 
+    /// Whether [`Health::check`] would only refresh this member's report.
+    pub(super) fn is_normal(&self, cx: &Context<'_>) -> bool {
+        let threshold = cx.settings.slow_threshold;
+        let is_slow = cx.log.latencies().are_slow(threshold) || self.speed.batches.are_slow(threshold);
+        self.outpaced.is_none() && self.waited_thresholds == 0 && !is_slow && !cx.common.machine.is_restoring
+    }
+
     fn is_stalled(&self) -> bool {
         self.confirmed() == Some(Symptom::Stalled) || self.is_hung()
     }
@@ -201,7 +208,7 @@ impl Health {
         self.check_at.unwrap_or(Time::NEVER)
     }
 
-    /// Reevaluates the health, and acts on it. Called in every iteration that involves the group, before Raft sends
+    /// Reevaluates the health, and acts on it. Called in every full pass, before Raft sends
     /// heartbeats.
     pub(super) fn check(&mut self, cx: &mut Context<'_>, snapshots: SnapshotLoad) {
         if cx.settings.is_witness {

@@ -32,10 +32,14 @@ impl Reminders {
         self.next_at = Time(0);
     }
 
+    /// Whether this server is a leader that should look for absent members again.
+    pub(super) fn are_due(&self, cx: &Context<'_>) -> bool {
+        cx.now >= self.next_at && cx.common.raft().is_some_and(|raft| raft.floor_for_newcomer().is_some())
+    }
+
     /// Needs no deadline, because a leader with a silent member that is connected keeps sending heartbeats.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
-        let is_due = cx.now >= self.next_at;
-        let Some(raft) = cx.common.raft().filter(|raft| is_due && raft.floor_for_newcomer().is_some()) else { return };
+        let Some(raft) = cx.common.raft().filter(|_| self.are_due(cx)) else { return };
         self.next_at = cx.now + cx.settings.election_timeout * REMINDER_TIMEOUTS;
 
         let configuration = raft.configuration().clone();

@@ -178,6 +178,11 @@ impl Membership {
         self.begin_if_ready(cx);
     }
 
+    /// Whether no change or transfer is in progress.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.is_busy() && self.transfer.is_none() && self.cancelling.is_empty()
+    }
+
     fn is_busy(&self) -> bool {
         self.waiting.is_some() || self.in_log.is_some()
     }

@@ -23,6 +23,7 @@
 //! | `repair` | Fetches intact copies of corrupt entries, and serves copies to other members |
 //! | `quiescence` | Stops the timers of an idle group |
 //! | `snapshots` | Takes, sends and receives snapshots, and truncates the log |
+//! | `steady` | Skips the idle components while the group only replicates |
 //! | `upgrade` | Raises the group's format and version |
 //! | `wall_time` | Warns when the wall time jumps or is far from the clocks, or a deadline stays in the past |
 //!
@@ -50,6 +51,7 @@ mod quiescence;
 mod reads;
 mod repair;
 mod snapshots;
+mod steady;
 mod upgrade;
 mod wall_time;
 
@@ -72,6 +74,7 @@ use self::quiescence::Quiescence;
 use self::reads::{PeerRead, Reads};
 use self::repair::Repair;
 use self::snapshots::Snapshots;
+use self::steady::Steadiness;
 use self::upgrade::Upgrade;
 pub(crate) use self::upgrade::check_version;
 use self::wall_time::WallTimeWarnings;
@@ -139,6 +142,7 @@ pub(super) struct Group {
     pub(super) campaign: Campaign,
     elections: Elections,
     upgrade: Upgrade,
+    steadiness: Steadiness,
     notified: Notified,
     /// The configuration at the index in `notified`. The index alone is not enough to detect a change, because a new
     /// leader may have overwritten that entry.
@@ -173,13 +177,14 @@ impl Group {
         let deadline = deadline.min(self.repair.deadline()).min(self.upgrade.deadline()).min(self.health.deadline());
         let digests = if self.evaluation.is_running() { Time::NEVER } else { self.digests.deadline() };
         let changes = self.membership.deadline().min(self.forwarded_changes.deadline());
-        deadline.min(changes).min(self.snapshots.deadline()).min(digests)
+        deadline.min(changes).min(self.snapshots.deadline()).min(digests).min(self.steadiness.deadline())
     }
 
-    // ---- the end of an iteration, in three steps ----
+    // ---- the full pass, which ends an iteration in three steps ----
 
     /// Step 1: lets Raft handle its timeouts and send entries.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        self.steadiness = Steadiness::Unsteady;
         if let Some(bootstrapped) = cx.common.active().filter(|_| self.apply.is_at_deletion) {
             self.delete(cx, bootstrapped.lineage);
         }
@@ -280,11 +285,7 @@ impl Group {
             self.bootstrap.warn(cx);
         }
         self.ask_again(cx);
-
-        if let Some(raft) = cx.common.raft() {
-            let commit = raft.commit_index();
-            cx.log.note_commit(cx.common.id, commit);
-        }
+        cx.note_commit();
     }
 
     /// Periodically asks the other members for the group while this server does not have it. A named server also
@@ -342,9 +343,7 @@ impl Group {
 
     /// Step 3: delivers committed entries to the state machine, notifies the application, and quiesces if possible.
     pub(super) fn finish(&mut self, cx: &mut Context<'_>) {
-        while let Some(entries) = self.apply.next_batch(cx) {
-            self.deliver(cx, entries);
-        }
+        self.deliver_committed(cx);
         cx.release_reads();
         self.evaluation.begin(cx);
         self.evaluation.note_progress(cx);
@@ -358,9 +357,20 @@ impl Group {
             let may_sleep = !self.health.needs_reports(cx.common.role()) && self.evaluation.is_idle();
             self.quiescence.decide(cx, may_sleep, self.wall_time.is_behind());
         }
+        self.review_steadiness(cx);
+    }
+
+    fn deliver_committed(&mut self, cx: &mut Context<'_>) {
+        while let Some(entries) = self.apply.next_batch(cx) {
+            self.deliver(cx, entries);
+        }
     }
 
     fn deliver(&mut self, cx: &mut Context<'_>, mut entries: Vec<Entry>) {
+        if entries.iter().any(|entry| entry.kind != EntryKind::Commands) {
+            self.steadiness = Steadiness::Unsteady;
+        }
+
         while let Some(at) =
             entries.iter().position(|entry| entry.kind == EntryKind::Upgrade).filter(|_| entries.len() > 1)
         {
@@ -413,33 +423,57 @@ impl Group {
     /// Executes Raft's effects. Records are appended to the log before any message is sent.
     pub(super) fn execute_effects(&mut self, cx: &mut Context<'_>) {
         let Some(bootstrapped) = &mut cx.common.bootstrapped else { return };
-        let effects = bootstrapped.raft.take_effects();
+        let mut effects = bootstrapped.raft.take_effects();
 
-        let mut rest = Vec::new();
-        for effect in effects {
-            if cx.common.life.is_stopped() {
-                return;
+        for effect in effects.extract_if(.., |effect| matches!(effect, raft::Effect::Persist { .. })) {
+            if let (raft::Effect::Persist { write_id, record }, false) = (effect, cx.common.life.is_stopped()) {
+                self.persist(cx, write_id, record);
             }
+        }
+        if cx.common.life.is_stopped() {
+            return;
+        }
+        for effect in effects.drain(..) {
             match effect {
-                raft::Effect::Persist { write_id, record } => self.persist(cx, write_id, record),
-                raft::Effect::Fetch { to, from, through } => {
-                    cx.log.read_entries(ReadPurpose::Replicate(to), cx.common.id, (from, through), FETCH_BYTES);
-                }
-                raft::Effect::LostData { peer, acknowledged, denied } => cx.warn_about(
-                    peer,
-                    Topic::LostData(cx.id()),
-                    format_args!(
-                        "server {peer} acknowledged entry {acknowledged} but now reports that its log differs or ends \
-                         at {denied}: its disk lost data, so it no longer counts toward a quorum. Replace it: a named \
-                         server only needs an empty directory, while any other server also needs a new ID"
-                    ),
-                ),
-                other => rest.push(other),
+                raft::Effect::Send { to, message } => send(cx, to, message),
+                raft::Effect::ReadReady { id, index } => self.read_answered(cx, id, Some(index)),
+                other => self.execute_rare_effect(cx, other),
             }
         }
 
-        for effect in rest {
-            self.execute_deferred_effect(cx, effect);
+        // An idle group would only waste the memory.
+        if let Some(bootstrapped) = cx.common.bootstrapped.as_mut().filter(|_| self.awaits_full_pass()) {
+            bootstrapped.raft.reuse_effects(effects);
+        }
+    }
+
+    #[cold]
+    fn execute_rare_effect(&mut self, cx: &mut Context<'_>, effect: raft::Effect) {
+        self.steadiness = Steadiness::Unsteady;
+        match effect {
+            raft::Effect::Fetch { to, from, through } => {
+                cx.log.read_entries(ReadPurpose::Replicate(to), cx.common.id, (from, through), FETCH_BYTES);
+            }
+            raft::Effect::LostData { peer, acknowledged, denied } => cx.warn_about(
+                peer,
+                Topic::LostData(cx.id()),
+                format_args!(
+                    "server {peer} acknowledged entry {acknowledged} but now reports that its log differs or ends \
+                         at {denied}: its disk lost data, so it no longer counts toward a quorum. Replace it: a named \
+                         server only needs an empty directory, while any other server also needs a new ID"
+                ),
+            ),
+            raft::Effect::SendSnapshot { to, number } => self.snapshots.send_to(cx, to, number),
+            raft::Effect::Restore(meta) => {
+                self.proposals.covered_by_snapshot(cx, meta.position.index);
+                self.snapshots.restore(cx, meta);
+            }
+            raft::Effect::ChangeEnded { index, end } => self.membership.change_ended(cx, index, end),
+            raft::Effect::TransferEnded { to, end } => self.membership.transfer_ended(cx, to, end),
+            raft::Effect::ReadFailed { id } => self.read_answered(cx, id, None),
+            raft::Effect::Persist { .. } | raft::Effect::Send { .. } | raft::Effect::ReadReady { .. } => {
+                unreachable!("this effect is not rare")
+            }
         }
     }
 
@@ -459,30 +493,13 @@ impl Group {
         cx.log.persist(group, write_id, record);
     }
 
-    fn execute_deferred_effect(&mut self, cx: &mut Context<'_>, effect: raft::Effect) {
-        match effect {
-            raft::Effect::Send { to, message } => {
-                if cx.settings.newest_format >= Format::TRIAL && matches!(message, Message::Append { .. }) {
-                    cx.send(to, &PeerMessage::Trial);
-                }
-                cx.send(to, &PeerMessage::Raft(message));
-            }
-            raft::Effect::SendSnapshot { to, number } => self.snapshots.send_to(cx, to, number),
-            raft::Effect::Restore(meta) => {
-                self.proposals.covered_by_snapshot(cx, meta.position.index);
-                self.snapshots.restore(cx, meta);
-            }
-            raft::Effect::ChangeEnded { index, end } => self.membership.change_ended(cx, index, end),
-            raft::Effect::TransferEnded { to, end } => self.membership.transfer_ended(cx, to, end),
-            raft::Effect::ReadReady { id, index } => self.read_answered(cx, id, Some(index)),
-            raft::Effect::ReadFailed { id } => self.read_answered(cx, id, None),
-            _ => {}
-        }
-    }
-
     fn read_answered(&mut self, cx: &mut Context<'_>, read: u64, index: Option<Index>) {
         if let Some((PeerRead { from, connection, request }, index)) = self.reads.answered(cx, read, index) {
             forwarding::answer_read(cx, (from, connection), request, index);
+            // The follower also needs the commit index, and this iteration's flush is over.
+            let now = cx.now;
+            cx.common.run(|raft| raft.send_awaited_commits(now));
+            self.execute_effects(cx);
         }
     }
 
@@ -520,6 +537,8 @@ impl Group {
         }
 
         if let Some(configuration) = configuration {
+            let configuration = cx.configurations.share(&configuration);
+            cx.common.run(|raft| raft.share_configuration(configuration.clone()));
             self.configuration = Some(configuration.clone());
             // Report new members and settings, but not the intermediate steps of a change.
             let is_known = |notified: &Arc<Configuration>| {
@@ -626,6 +645,14 @@ impl Group {
     pub(super) fn open_reads(&self) -> usize {
         self.reads.open()
     }
+}
+
+/// Sends a message of Raft.
+fn send(cx: &mut Context<'_>, to: ServerId, message: Message) {
+    if cx.settings.newest_format >= Format::TRIAL && matches!(message, Message::Append { .. }) {
+        cx.send(to, &PeerMessage::Trial);
+    }
+    cx.send(to, &PeerMessage::Raft(message));
 }
 
 /// The conditions that determine when the group's rejected requests are worth retrying.

@@ -45,6 +45,11 @@ impl Quiescence {
         self.quiescent.as_ref().map(|quiescent| quiescent.until)
     }
 
+    /// Whether the group neither is quiescent nor has announced that it is idle.
+    pub(crate) fn is_awake(&self) -> bool {
+        self.quiescent.is_none() && self.announced_to.is_empty()
+    }
+
     /// When a server was last heard from, if quiescence relies on it.
     pub(crate) fn contact(&self, id: ServerId) -> Option<&LeaderContact> {
         self.quiescent.as_ref()?.heard.iter().find(|(of, _)| *of == id).map(|(_, heard)| heard)

@@ -17,6 +17,8 @@ pub(crate) struct Upgrade {
     due_at: Option<Time>,
     /// Whether an upgrade was blocked, as last reported to Raft.
     is_blocked: bool,
+    /// Whether this leader may take the next step at any time, and not only at `due_at`.
+    is_waiting_for_members: bool,
 }
 
 fn announced(cx: &Context<'_>, configuration: &Configuration) -> Announced {
@@ -69,6 +71,11 @@ impl Upgrade {
         self.due_at.unwrap_or(Time::NEVER)
     }
 
+    /// Whether nothing but an event or the deadline can advance an upgrade.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && !self.is_blocked && !self.is_waiting_for_members
+    }
+
     /// Handles an operator's request to upgrade to the newest format that all members support.
     pub(crate) fn request(&mut self, cx: &mut Context<'_>, request_id: RequestId) {
         match cx.check_open().and_then(|()| Self::newest(cx)) {
@@ -115,10 +122,15 @@ impl Upgrade {
         if std::mem::replace(&mut self.is_blocked, is_blocked) || is_blocked {
             cx.common.run(|raft| raft.note_blocked_raise(now, is_blocked));
         }
+        self.is_waiting_for_members = false;
         if let Some(announced) = announced {
             let wait = if self.waiting.is_empty() { cx.settings.upgrade_after } else { Some(Duration::ZERO) };
             let due_at = cx.common.run(|raft| raft.upgrade(now, announced, wait)).unwrap_or(Time::NEVER);
             self.due_at = Some(due_at.min(self.deadline()));
+
+            let has_step = announced.host > versions.host || announced.evaluates && !versions.evaluates;
+            let has_format = announced.format > versions.format || versions.ready_since.is_some();
+            self.is_waiting_for_members = !announced.is_complete || has_step || has_format && due_at == Time::NEVER;
         }
 
         if versions.format > Format::FIRST {

@@ -13,17 +13,34 @@ use crate::endpoint::context::{Bootstrapped, Context, GroupState, Shared};
 use crate::endpoint::group::Group;
 use crate::raft::Raft;
 use crate::transport::Load;
-use crate::types::{Configuration, GroupId, GroupMap, ServerId, Time};
+use crate::types::{Configuration, GroupId, GroupMap, LogProgress, ServerId, Time};
+
+/// Which of a group's components run at the end of an iteration.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Pass {
+    /// Only those that replicate, provided that the group is steady (`group/steady.rs`).
+    Short,
+    Full,
+}
+
+/// What may have changed in a group's status.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// The log has advanced. [`Change::Status`] follows within a heartbeat interval.
+    Progress(LogProgress),
+    /// Anything.
+    Status,
+}
 
 /// A group together with this module's bookkeeping for it.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) common: GroupState,
     pub(crate) group: Group,
-    /// Whether the group is in [`Groups::touched`] or is being processed.
-    is_touched: bool,
-    /// Whether the group is in [`Groups::changed`].
-    is_changed: bool,
+    /// Set while the group is in [`Groups::touched`] or is being processed.
+    pass: Option<Pass>,
+    /// Set while the group is in [`Groups::changed`].
+    change: Option<Change>,
     /// The group's time in [`Groups::timers`], or [`Time::NEVER`] if it does not have a timer.
     timer: Time,
     /// The group's contribution to [`Groups::wanted`].
@@ -86,6 +103,15 @@ impl Slot {
         Load { leads: raft.is_leader().into(), votes: raft.is_fit_to_lead().into() }
     }
 
+    /// Moves the group's timer forward to `deadline`, unless it is earlier already.
+    fn advance_timer(&mut self, timers: &mut BTreeSet<(Time, GroupId)>, deadline: Time) {
+        if deadline < self.timer {
+            timers.remove(&(self.timer, self.common.id));
+            timers.insert((deadline, self.common.id));
+            self.timer = deadline;
+        }
+    }
+
     /// Returns when the group must be processed even if no event occurs.
     fn deadline(&self) -> Time {
         let raft_deadline = self.common.raft().map_or(Time::NEVER, |raft| self.group.deadline(raft));
@@ -109,6 +135,8 @@ pub(crate) struct Groups {
     /// The number of groups that this server is waiting to join.
     joining: usize,
     load: Load,
+    /// Whether a group has had a short pass in this iteration.
+    is_replicating: bool,
 }
 
 impl Groups {
@@ -171,8 +199,8 @@ impl Groups {
         let slot = Slot {
             common,
             group,
-            is_touched: false,
-            is_changed: false,
+            pass: None,
+            change: None,
             timer: Time::NEVER,
             wants: Wants::default(),
             counted: Load::default(),
@@ -199,10 +227,32 @@ impl Groups {
         now: Time,
         id: GroupId,
     ) -> Option<(&'a mut Group, Context<'a>)> {
-        let slot = self.touched_slot(id)?;
+        self.enter_for(shared, now, id, Pass::Full)
+    }
+
+    /// Like [`Groups::enter`], for a modification that requires at least this pass.
+    pub(crate) fn enter_for<'a>(
+        &'a mut self,
+        shared: &'a mut Shared,
+        now: Time,
+        id: GroupId,
+        pass: Pass,
+    ) -> Option<(&'a mut Group, Context<'a>)> {
+        let slot = self.touched_slot(id, pass)?;
         let cx = shared.context(now, &mut slot.common);
         slot.group.quiescence.wake(now, cx.common);
         Some((&mut slot.group, cx))
+    }
+
+    /// Returns a group that is being processed, and the pass that it requires.
+    pub(crate) fn process<'a>(
+        &'a mut self,
+        shared: &'a mut Shared,
+        now: Time,
+        id: GroupId,
+    ) -> Option<(&'a mut Group, Context<'a>, Pass)> {
+        let slot = self.slots.get_mut(&id)?;
+        Some((&mut slot.group, shared.context(now, &mut slot.common), slot.pass.unwrap_or(Pass::Full)))
     }
 
     /// Returns a group's shared state for a modification that does not require the group to be processed afterward.
@@ -218,21 +268,22 @@ impl Groups {
         now: Time,
         id: GroupId,
     ) -> Option<Context<'a>> {
-        let slot = self.slots.get_mut(&id).filter(|slot| !slot.is_touched)?;
+        let slot = self.slots.get_mut(&id).filter(|slot| slot.pass.is_none())?;
         Some(shared.context(now, &mut slot.common))
     }
 
     /// Schedules a group for processing at the end of the iteration.
     pub(crate) fn touch(&mut self, id: GroupId) {
-        self.touched_slot(id);
+        self.touched_slot(id, Pass::Full);
     }
 
-    fn touched_slot(&mut self, id: GroupId) -> Option<&mut Slot> {
+    fn touched_slot(&mut self, id: GroupId, pass: Pass) -> Option<&mut Slot> {
         let slot = self.slots.get_mut(&id)?;
-        if !std::mem::replace(&mut slot.is_touched, true) {
+        if slot.pass.is_none() {
             self.touched.push(id);
         }
-        if !std::mem::replace(&mut slot.is_changed, true) {
+        slot.pass = slot.pass.max(Some(pass));
+        if pass == Pass::Full && slot.change.replace(Change::Status).is_none() {
             self.changed.push(id);
         }
         Some(slot)
@@ -240,9 +291,15 @@ impl Groups {
 
     /// Records that a group's status may have changed.
     pub(crate) fn note_change(&mut self, id: GroupId) {
-        let Some(slot) = self.slots.get_mut(&id) else { return };
-        if !std::mem::replace(&mut slot.is_changed, true) {
+        if self.slots.get_mut(&id).is_some_and(|slot| slot.change.replace(Change::Status).is_none()) {
             self.changed.push(id);
+        }
+    }
+
+    /// Records a follower's acknowledgment, which is visible in the status. A pending full pass reports it anyway.
+    pub(crate) fn note_acknowledgment(&mut self, id: GroupId) {
+        if self.get(id).is_some_and(|slot| !slot.group.awaits_full_pass()) {
+            self.note_change(id);
         }
     }
 
@@ -307,12 +364,30 @@ impl Groups {
     pub(crate) fn mark_processed(&mut self, id: GroupId) {
         self.count_wants(id);
         let Some(slot) = self.slots.get_mut(&id) else { return };
-        slot.is_touched = false;
+        slot.pass = None;
         let load = slot.load();
         let before = std::mem::replace(&mut slot.counted, load);
         self.load.leads = self.load.leads + load.leads - before.leads;
         self.load.votes = self.load.votes + load.votes - before.votes;
         self.update_timer(id);
+    }
+
+    /// Records that a group has had a short pass, which may have brought its deadline forward to `deadline`.
+    pub(crate) fn mark_replicated(&mut self, id: GroupId, deadline: Time) {
+        let Some(slot) = self.slots.get_mut(&id) else { return };
+        (slot.pass, self.is_replicating) = (None, true);
+        if slot.change.is_none() {
+            self.changed.push(id);
+        }
+        if slot.change != Some(Change::Status) {
+            slot.change = Some(slot.common.raft().map_or(Change::Status, |raft| Change::Progress(raft.progress())));
+        }
+        slot.advance_timer(&mut self.timers, deadline);
+    }
+
+    /// When a group's timer expires.
+    pub(crate) fn timer(&self, id: GroupId) -> Time {
+        self.get(id).map_or(Time::NEVER, |slot| slot.timer)
     }
 
     /// Recycles the vector returned by [`Groups::take_touched`].
@@ -326,17 +401,15 @@ impl Groups {
     /// Reschedules a group's timer if its deadline has moved earlier.
     pub(crate) fn update_timer(&mut self, id: GroupId) {
         let Some(slot) = self.slots.get_mut(&id) else { return };
-        let deadline = slot.deadline();
-        if deadline < slot.timer {
-            self.timers.remove(&(slot.timer, id));
-            self.timers.insert((deadline, id));
-            slot.timer = deadline;
-        }
+        slot.advance_timer(&mut self.timers, slot.deadline());
     }
 
     /// Postpones the earliest timers if their deadlines have moved later, so that the event loop does not wake up
-    /// needlessly.
+    /// needlessly. That is not worth the effort while entries keep it awake.
     pub(crate) fn settle_timers(&mut self) {
+        if std::mem::take(&mut self.is_replicating) {
+            return;
+        }
         while let Some(&(at, id)) = self.timers.first() {
             let Some(slot) = self.slots.get_mut(&id).filter(|slot| slot.deadline() > at) else { return };
             slot.timer = Time::NEVER;
@@ -350,14 +423,16 @@ impl Groups {
         if self.touched.is_empty() { self.timers.first().map_or(Time::NEVER, |&(at, _)| at) } else { Time(0) }
     }
 
+    pub(crate) fn changed(&self) -> &[GroupId] {
+        &self.changed
+    }
+
     /// Replaces the contents of `changed` with the groups whose status may have changed since the last call.
-    pub(crate) fn take_changed(&mut self, changed: &mut Vec<GroupId>) {
+    pub(crate) fn take_changed(&mut self, changed: &mut Vec<(GroupId, Change)>) {
         changed.clear();
-        std::mem::swap(&mut self.changed, changed);
-        for id in changed {
-            if let Some(slot) = self.slots.get_mut(id) {
-                slot.is_changed = false;
-            }
+        for id in self.changed.drain(..) {
+            let change = self.slots.get_mut(&id).and_then(|slot| slot.change.take());
+            changed.push((id, change.unwrap_or(Change::Status)));
         }
     }
 

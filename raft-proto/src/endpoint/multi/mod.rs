@@ -3,6 +3,7 @@
 
 pub(super) mod balance;
 pub(super) mod campaigns;
+pub(super) mod configurations;
 pub(super) mod groups;
 pub(super) mod snapshot_permits;
 pub(super) mod stalls;

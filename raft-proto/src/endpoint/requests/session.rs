@@ -112,7 +112,6 @@ impl Sessions {
     }
 
     /// Returns whether there are no session objects.
-    #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.objects.is_empty() && self.timers.is_empty() && self.applying.is_empty()
     }

@@ -206,6 +206,11 @@ impl Requests {
         self.next.map_or(first, |(at, _)| first.min(at))
     }
 
+    /// Returns whether there are session objects.
+    pub(crate) fn has_sessions(&self) -> bool {
+        !self.sessions.is_empty()
+    }
+
     /// Returns the earliest request deadline.
     pub(crate) fn first_deadline(&self) -> Time {
         self.deadlines.first().map_or(Time::NEVER, |(at, _)| *at).min(self.waits_until.unwrap_or(Time::NEVER))

@@ -68,8 +68,8 @@ impl Cluster {
         let id = query.address["host:".len()..].parse().unwrap();
         self.servers.get_mut(&id).ok_or("down")?.operated.clear();
         let count = query.requests.len();
-        for (call, request) in (0..).zip(query.requests) {
-            self.handle(id, Event::Operate { call, group: query.group, request: request.into() });
+        for (call, (group, request)) in (0..).zip(query.requests) {
+            self.handle(id, Event::Operate { call, group, request: request.into() });
         }
 
         self.settle();
@@ -86,6 +86,7 @@ impl Cluster {
                 let answers = self.execute_query(query);
                 taken.backup.answered(self.now, answers);
             }
+            Step::Wait(until) if until <= self.now => {}
             Step::Wait(_) => self.advance(50),
             Step::Finish(result) => taken.result = Some(result),
         }
@@ -375,8 +376,8 @@ fn a_member_replaces_a_corrupt_snapshot_that_a_backup_finds() {
 fn a_failed_snapshot_is_reported_to_the_backup() {
     let mut cluster = Cluster::new(1);
     cluster.snapshot_not_ready = Some(0);
-    let requests = vec![OperatorRequest::HoldSnapshot { through: 1 }];
-    let query = Query { address: "host:1".into(), server: None, group: GROUP, requests, timeout: TIMEOUT };
+    let requests = vec![(GROUP, OperatorRequest::HoldSnapshot { through: 1 })];
+    let query = Query { address: "host:1".into(), server: None, requests, timeout: TIMEOUT };
     // The first request finds out that the group is not checked.
     cluster.execute_query(query.clone()).unwrap();
     cluster.execute_query(query).unwrap();
@@ -554,5 +555,39 @@ fn a_backup_does_not_start_a_check_without_a_cheap_digest() {
             assert_eq!((taken.format(), taken.warnings), (2, vec![]));
         }
         assert_eq!((cluster.status(leader).last_index, cluster.digested.len()), (last, 1));
+    }
+}
+
+#[test]
+fn small_groups_are_backed_up_together_without_storing_snapshots() {
+    let mut cluster = Cluster::with_groups(3, 100, |_, _| ());
+    cluster.advance(2_000);
+    for group in cluster.group_ids() {
+        cluster.propose_in(group, 1, &[b"before"]);
+    }
+    cluster.advance(100);
+
+    let began = cluster.now;
+    let taken = cluster.back_up(Plan { piece_bytes: 10_000, ..plan(&[1]) });
+    assert_eq!((taken.included(), &taken.warnings[..]), (cluster.group_ids(), &[][..]));
+    assert!(cluster.now < began + Duration::from_secs(1), "each wait takes 50 ms here, and is shared by many groups");
+    for group in taken.report().groups {
+        let endpoint = cluster.endpoint(1);
+        assert_eq!(group.revision, endpoint.group_status(group.group).unwrap().applied_revision);
+        assert_eq!(endpoint.shared.log.storage.snapshot(group.group), None);
+    }
+    cluster.restore(&taken);
+}
+
+#[test]
+fn a_state_that_outgrows_the_memory_is_stored_after_all() {
+    let mut cluster = Cluster::with_groups(3, 3, |_, _| ());
+    cluster.advance(2_000);
+    cluster.state_bytes = 100_000;
+
+    let taken = cluster.back_up(Plan { piece_bytes: 1 << 20, ..plan(&[1]) });
+    assert_eq!((taken.included(), &taken.warnings[..]), (cluster.group_ids(), &[][..]));
+    for group in cluster.group_ids() {
+        assert!(cluster.endpoint(1).shared.log.storage.snapshot(group).is_some());
     }
 }

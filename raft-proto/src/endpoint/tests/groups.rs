@@ -56,7 +56,7 @@ fn an_idle_follower_costs_nothing_in_an_iteration() {
     for id in 1..=3 {
         let mut changed = Vec::new();
         cluster.endpoint(id).take_changed(&mut changed);
-        let visited: BTreeSet<_> = changed.into_iter().collect();
+        let visited: BTreeSet<_> = changed.into_iter().map(|(group, _)| group).collect();
         assert_eq!(visited, led_by(&cluster, id), "only the leaders had something to do: heartbeats");
     }
 }

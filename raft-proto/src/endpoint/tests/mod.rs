@@ -24,6 +24,7 @@ mod rejected_witness;
 mod requests;
 mod revisions;
 mod snapshot_permits;
+mod steady;
 mod superseded;
 mod ticks;
 mod upgrades;

@@ -109,6 +109,15 @@ impl Snapshots {
     }
 }
 
+/// Returns the file that [`Storage::snapshot_chunk`] would write for these chunks, which contain no application files.
+pub(crate) fn encode_snapshot(group: GroupId, head: &SnapshotHead, chunks: &[(SnapshotSection, Bytes)]) -> Bytes {
+    let of_host = chunks.iter().filter(|(section, _)| *section == SnapshotSection::Host);
+    let mut parts = vec![encode_header(&FileHead::new(group, head))];
+    parts.extend(chunks.iter().map(|(section, bytes)| encode_blocks(*section, bytes)));
+    parts.push(encode_footer(of_host.map(|(_, bytes)| bytes.len() as u64).sum()));
+    parts.concat().into()
+}
+
 impl Storage {
     /// Starts storing a snapshot written by the application, discarding any unfinished one. Reports
     /// [`StorageEvent::SnapshotProgress`], or [`StorageEvent::SnapshotFailed`] if the log already has an intact

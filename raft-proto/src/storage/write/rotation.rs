@@ -24,6 +24,9 @@ use crate::types::{DiskError, DiskStep, DiskWork, FileName, Format, Identity, La
 /// for the disk.
 const FILL_BYTES: u64 = 256 << 10;
 
+/// If the log grows faster than that, the pieces grow up to this size. The log writes are then large as well.
+const MAX_FILL_BYTES: u64 = 8 << 20;
+
 /// Filling is paced so that the spare file is complete once the log has used this fraction of the space that remained
 /// in the active segment. An idle log therefore does not keep the disk busy, even after a restart.
 const FULL_AFTER: (u64, u64) = (4, 5);
@@ -114,6 +117,8 @@ struct Filling {
     file: FileName,
     filled: u64,
     bytes: u64,
+    /// The size of the next piece, or of the one that is being written.
+    piece_bytes: u64,
     /// The log's offset in the active segment when filling started.
     since: u64,
     /// The next piece is being written.
@@ -133,7 +138,7 @@ impl Filling {
 
     fn next_piece(&self, directory: Identity) -> DiskWork {
         let (file, offset) = (self.file.clone(), self.filled);
-        let length = (self.bytes - offset).min(FILL_BYTES);
+        let length = (self.bytes - offset).min(self.piece_bytes);
         let mut steps = vec![match offset {
             0 => DiskStep::CreateBlank { file: file.clone(), length },
             _ => DiskStep::WriteBlank { file: file.clone(), offset, length },
@@ -604,7 +609,15 @@ impl Storage {
             || self.rotation.lacks_capacity
             || self.awaits_generation();
         let Some(filling) = &mut self.rotation.filling else { return };
-        if !filling.is_in_progress && (is_awaited || filling.filled < filling.goal(&self.active)) {
+        if filling.is_in_progress {
+            return;
+        }
+
+        let behind_bytes = filling.goal(&self.active).saturating_sub(filling.filled);
+        if is_awaited || behind_bytes > 0 {
+            // On a nearly full disk, a large piece could fail although most of it fits.
+            let max_bytes = if self.rotation.lacks_capacity { FILL_BYTES } else { MAX_FILL_BYTES };
+            filling.piece_bytes = (behind_bytes - behind_bytes % FILL_BYTES).clamp(FILL_BYTES, max_bytes);
             filling.is_in_progress = true;
             self.work.submit(filling.next_piece(self.manifest.identity), Purpose::Fill);
         }
@@ -625,7 +638,7 @@ impl Storage {
             return self.fill_later(Lacking { what: ResourceShortage::Spare, error, rest });
         }
 
-        filling.filled += (filling.bytes - filling.filled).min(FILL_BYTES);
+        filling.filled += (filling.bytes - filling.filled).min(filling.piece_bytes);
         filling.is_in_progress = false;
         if filling.filled < filling.bytes {
             return self.continue_filling();
@@ -671,7 +684,7 @@ impl Storage {
     fn new_filling(&mut self) -> Filling {
         let file = self.next_spare_name();
         let (bytes, since) = (self.spare_bytes(), self.active.offset);
-        Filling { file, filled: 0, bytes, since, is_in_progress: false, is_abandoned: false }
+        Filling { file, filled: 0, bytes, piece_bytes: FILL_BYTES, since, is_in_progress: false, is_abandoned: false }
     }
 
     pub(super) fn spare_bytes(&self) -> u64 {
@@ -782,8 +795,15 @@ mod tests {
         let at = |offset| ActiveSegment::new(SegmentId { number: 1, nonce: [1; 16] }, SEGMENT, offset);
         for since in [4096, SEGMENT / 2, SEGMENT - (1 << 20), SEGMENT] {
             let file = spare_name(1);
-            let mut filling =
-                Filling { file, filled: 0, bytes: SEGMENT, since, is_in_progress: false, is_abandoned: false };
+            let mut filling = Filling {
+                file,
+                filled: 0,
+                bytes: SEGMENT,
+                piece_bytes: FILL_BYTES,
+                since,
+                is_in_progress: false,
+                is_abandoned: false,
+            };
             assert_eq!(filling.goal(&at(since)), FILL_BYTES, "an idle log needs one piece");
             let half = since + (SEGMENT - since) / 2;
             assert!((SEGMENT / 2..SEGMENT).contains(&filling.goal(&at(half))) || since == SEGMENT);

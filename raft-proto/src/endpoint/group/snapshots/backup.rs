@@ -29,10 +29,13 @@ impl Snapshots {
         &mut self,
         cx: &mut Context<'_>,
         through: Index,
-        is_disputed: bool,
-        is_unconfirmed: bool,
+        (is_disputed, is_unconfirmed): (bool, bool),
+        is_small: bool,
     ) -> Result<OperatorAnswer, NotApplied> {
         cx.check_open()?;
+        if is_small && let Some(held) = self.hold_small(cx, through, (is_disputed, is_unconfirmed)) {
+            return Ok(held);
+        }
         let (id, bootstrapped) = (cx.id(), cx.common.active().ok_or(NotApplied::Stopped)?);
         let (lineage, delivered) = (bootstrapped.lineage, bootstrapped.raft.delivered_index());
 
@@ -52,7 +55,7 @@ impl Snapshots {
             }
             None => {
                 cx.stall_reason().map_or(Ok(()), Err)?;
-                self.take_for_backup(cx, delivered >= through)?;
+                self.take_for_backup(cx, delivered >= through, is_small)?;
             }
         }
 
@@ -61,7 +64,7 @@ impl Snapshots {
 
     /// Reports the progress toward a snapshot that includes the entry at `through`, without starting one.
     pub(crate) fn wait(&mut self, cx: &mut Context<'_>, through: Index) -> Result<OperatorAnswer, NotApplied> {
-        self.take_for_backup(cx, false)?;
+        self.take_for_backup(cx, false, false)?;
         Ok(self.progress(cx, through))
     }
 
@@ -78,7 +81,10 @@ impl Snapshots {
     }
 
     /// Whether the snapshot at `index` is being taken, or is the latest one and is intact.
-    pub(crate) fn has_or_takes(&self, cx: &Context<'_>, index: Index) -> bool {
+    pub(crate) fn has_or_takes(&self, cx: &Context<'_>, index: Index, is_small: bool) -> bool {
+        if is_small {
+            return self.small.index() == Some(index);
+        }
         let latest = cx.log.storage.snapshot(cx.id()).map_or(0, |meta| meta.position.index);
         (latest == index && is_fit_to_send(cx)) || (latest < index && self.taking.is_in_progress())
     }

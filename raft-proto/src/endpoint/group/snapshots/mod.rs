@@ -11,6 +11,7 @@ mod receive;
 mod request;
 mod retain;
 mod send;
+mod small;
 mod take;
 mod window;
 
@@ -18,6 +19,7 @@ use self::receive::Receiving;
 use self::request::Requested;
 use self::retain::Retained;
 use self::send::Sending;
+use self::small::Small;
 use self::take::Taking;
 use crate::endpoint::context::Context;
 use crate::endpoint::event::{ConnectionId, Effect};
@@ -36,6 +38,7 @@ pub(crate) struct Snapshots {
     receiving: Receiving,
     retained: Retained,
     held: Vec<backup::Held>,
+    small: Small,
     requested: Option<Requested>,
     /// The restore with which the group starts, until the recovered log is durable.
     at_start: Option<Effect>,
@@ -83,8 +86,20 @@ impl Snapshots {
     /// When [`Snapshots::tick`] must be called next.
     pub(crate) fn deadline(&self) -> Time {
         let ask_at = self.requested.map_or(Time::NEVER, |requested| requested.ask_at);
-        let take_at = self.periodic.map_or(Time::NEVER, |(_, due_at)| due_at).min(self.taking.deadline());
-        self.sending.deadline().min(take_at).min(self.retained.deadline()).min(ask_at)
+        let take_at = self.periodic_deadline().min(self.taking.deadline());
+        self.sending.deadline().min(take_at).min(self.retained.deadline()).min(ask_at).min(self.small.deadline())
+    }
+
+    /// When `snapshot_interval` next calls for a snapshot.
+    pub(crate) fn periodic_deadline(&self) -> Time {
+        self.periodic.map_or(Time::NEVER, |(_, due_at)| due_at)
+    }
+
+    /// Whether no snapshot is in progress or wanted.
+    pub(crate) fn is_idle(&self, cx: &Context<'_>) -> bool {
+        let is_wanted = self.to_cover.or(self.upgraded_at).or(cx.common.machine.accepted_at).is_some();
+        let is_transferring = self.sending.is_in_progress() || self.sender().is_some();
+        !(is_wanted || is_transferring || self.is_in_progress() || self.has_failed() || is_damaged(cx))
     }
 
     /// Runs any snapshot work that is due.
@@ -118,6 +133,7 @@ impl Snapshots {
             self.free_part(cx);
         }
 
+        self.small.tick(cx.now);
         self.taking.tick(cx);
         self.repeat_request(cx);
         if self.retained.take_due(cx.now) {
@@ -250,6 +266,7 @@ impl Snapshots {
         // On a full disk, the log of the other groups would wait for these files forever.
         if cx.server.stopped.is_none() {
             self.taking.end(cx);
+            self.small = Small::None;
             cx.log.storage.abort_snapshot(cx.common.id, SnapshotOrigin::Peer);
         }
     }

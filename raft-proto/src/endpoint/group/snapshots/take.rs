@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::small::Small;
 use super::{Snapshots, first, is_damaged};
 use crate::apply::Work;
 use crate::endpoint::context::Context;
@@ -34,6 +35,22 @@ const SLICE: Duration = Duration::from_millis(2);
 /// Minimum and maximum of the delay after an empty chunk, which doubles each time. This way, a pipe from another
 /// process is polled again quickly, while a long wait costs almost nothing.
 const EMPTY_CHUNK_BACKOFF: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
+
+/// Why a snapshot is taken.
+#[derive(Clone, Copy, Debug)]
+enum Occasion {
+    /// The engine needs it, and waits for a permit.
+    Automatic(Urgency),
+    Requested,
+    /// A backup has asked for a snapshot that stays in memory (`small.rs`).
+    Small,
+}
+
+impl Occasion {
+    fn of_backup(is_small: bool) -> Self {
+        if is_small { Self::Small } else { Self::Requested }
+    }
+}
 
 /// The progress of the local snapshot.
 #[derive(Debug, Default)]
@@ -115,28 +132,35 @@ impl Snapshots {
         // The retry delay after a failure applies only to automatic snapshots.
         self.taking.retry_at = None;
         match cx.check_open() {
-            Ok(()) if !self.taking.is_in_progress() && self.start(cx, None) => self.taking.waiting.push(request_id),
+            Ok(()) if !self.taking.is_in_progress() && self.start(cx, Occasion::Requested) => {
+                self.taking.waiting.push(request_id)
+            }
             Ok(()) => cx.refuse([request_id], NotApplied::Busy),
             Err(refusal) => cx.refuse([request_id], refusal),
         }
     }
 
     /// Handles a backup's repeated request for a snapshot, which is started if `is_caught_up` and none is in progress.
-    pub(super) fn take_for_backup(&mut self, cx: &mut Context<'_>, is_caught_up: bool) -> Result<(), NotApplied> {
+    pub(super) fn take_for_backup(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_caught_up: bool,
+        is_small: bool,
+    ) -> Result<(), NotApplied> {
         if let Some(message) = self.taking.backup_failure.take() {
             return Err(NotApplied::Failed(format!("failed to take a snapshot: {message}")));
         }
         if is_caught_up {
-            self.start(cx, None);
+            self.start(cx, Occasion::of_backup(is_small));
         }
-        self.taking.is_for_backup = self.taking.writing.is_some();
+        self.taking.is_for_backup = self.taking.writing.is_some() && !self.small.is_writing();
         Ok(())
     }
 
     /// Starts a snapshot for a backup at the last delivered entry, and returns whether it did.
-    pub(crate) fn take_now_for_backup(&mut self, cx: &mut Context<'_>) -> bool {
-        let has_started = self.start(cx, None);
-        self.taking.is_for_backup |= has_started;
+    pub(crate) fn take_now_for_backup(&mut self, cx: &mut Context<'_>, is_small: bool) -> bool {
+        let has_started = self.start(cx, Occasion::of_backup(is_small));
+        self.taking.is_for_backup |= has_started && !is_small;
         has_started
     }
 
@@ -177,7 +201,7 @@ impl Snapshots {
 
     /// Starts an automatic snapshot, and returns whether it did. If it only lacks a permit, it is queued.
     pub(crate) fn take(&mut self, cx: &mut Context<'_>, urgency: Urgency) -> bool {
-        self.start(cx, Some(urgency))
+        self.start(cx, Occasion::Automatic(urgency))
     }
 
     /// Starts the snapshot that was waiting for a permit. If something else prevents it now, its cause will ask again.
@@ -196,8 +220,8 @@ impl Snapshots {
     }
 
     /// Starts a snapshot of everything delivered to the state machine so far. Returns false if the snapshot would not
-    /// contain anything new, or cannot start yet. `urgency` is `None` if the snapshot was requested.
-    fn start(&mut self, cx: &mut Context<'_>, urgency: Option<Urgency>) -> bool {
+    /// contain anything new, or cannot start yet.
+    fn start(&mut self, cx: &mut Context<'_>, occasion: Occasion) -> bool {
         if cx.settings.is_witness {
             return self.request(cx);
         }
@@ -223,7 +247,7 @@ impl Snapshots {
 
         // Before the first snapshot, this server does not have the group's state. No request waits for that snapshot,
         // because it completes as an installation.
-        let first_state = cx.common.state_to_store(cx.me()).filter(|_| urgency.is_some());
+        let first_state = cx.common.state_to_store(cx.me()).filter(|_| matches!(occasion, Occasion::Automatic(_)));
         if bootstrapped.raft.awaits_first_snapshot() && first_state.is_none() {
             return false;
         }
@@ -233,16 +257,22 @@ impl Snapshots {
             return false;
         }
 
-        match urgency {
-            Some(urgency) if cx.snapshot_permits.is_available(urgency) => cx.snapshot_permits.acquire(id),
-            Some(urgency) => {
+        match occasion {
+            Occasion::Automatic(urgency) if cx.snapshot_permits.is_available(urgency) => {
+                cx.snapshot_permits.acquire(id)
+            }
+            Occasion::Automatic(urgency) => {
                 cx.snapshot_permits.enqueue(cx.now, id, urgency, &mut self.taking.ticket);
                 return false;
             }
-            None => cx.snapshot_permits.bypass(id),
+            Occasion::Requested => cx.snapshot_permits.bypass(id),
+            Occasion::Small => {}
         }
-        cx.snapshot_permits.dequeue(&mut self.taking.ticket);
-        self.upgraded_at.take_if(|upgraded_at| *upgraded_at <= index);
+        let is_stored = !matches!(occasion, Occasion::Small);
+        if is_stored {
+            cx.snapshot_permits.dequeue(&mut self.taking.ticket);
+            self.upgraded_at.take_if(|upgraded_at| *upgraded_at <= index);
+        }
 
         let head = SnapshotHead {
             position: Position { term, index },
@@ -257,7 +287,7 @@ impl Snapshots {
         self.taking.writing = Some(Writing {
             index: head.position.index,
             is_complete: false,
-            unwritten: 1,
+            unwritten: is_stored.into(),
             written_at: cx.now,
             is_long: false,
             slice: (cx.now, cx.log.writes()),
@@ -265,7 +295,11 @@ impl Snapshots {
             delay: Duration::ZERO,
         });
 
-        cx.log.storage.begin_snapshot(id, head);
+        if is_stored {
+            cx.log.storage.begin_snapshot(id, head);
+        } else {
+            self.small = Small::begin(head);
+        }
         // The first chunk is requested from the application once the file exists.
         cx.execute(Work::BeginSnapshot { index });
         true
@@ -328,13 +362,23 @@ impl Snapshots {
 
         writing.is_complete = is_last;
         if !bytes.is_empty() {
-            writing.unwritten += 1;
             writing.delay = Duration::ZERO;
-            cx.log.storage.snapshot_chunk(id, section, bytes);
         } else if section == SnapshotSection::Host && !is_last {
             writing.postpone(cx);
         }
 
+        if self.small.is_writing() {
+            self.small.add(cx, section, bytes, is_last);
+            if self.taking.writing.take_if(|_| !self.small.is_writing()).is_some() {
+                cx.execute(Work::ReleaseSnapshot);
+            }
+            return;
+        }
+
+        if !bytes.is_empty() {
+            writing.unwritten += 1;
+            cx.log.storage.snapshot_chunk(id, section, bytes);
+        }
         if is_last {
             cx.execute(Work::ReleaseSnapshot);
             cx.log.storage.finish_snapshot(id);
@@ -346,6 +390,7 @@ impl Snapshots {
         self.taking.is_asked = false;
         self.note_callback(cx, false);
         cx.log.storage.abort_snapshot(cx.common.id, SnapshotOrigin::Host);
+        self.small.fail(cx.now);
         self.taking.failed(cx, message);
     }
 }
