@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 from collections.abc import Iterable
 
@@ -70,6 +71,9 @@ class AsyncGroup(ProcessLocal):
 
     async def read_barrier(self, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> int:
         """Async version of `Group.read_barrier`."""
+        if (revision := self._calls.try_read_barrier(consistency, timeout)) is not None:
+            await asyncio.sleep(0)  # A task that polls must not starve the others.
+            return revision
         return await self._requester.wait_async(self._calls.read_barrier(consistency), timeout)
 
     async def snapshot(self, timeout: float | None = None) -> int:

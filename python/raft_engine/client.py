@@ -75,8 +75,8 @@ class _Poller:
 
     def _run(self, native: _native.Client) -> None:
         self._wakeups.get()
-        while (columns := native.poll()) is not None:
-            self.requester.bridge.completed(*columns)
+        while (runs := native.poll()) is not None:
+            self.requester.bridge.completed(runs)
 
 
 class _Commands:

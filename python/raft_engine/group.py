@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from concurrent.futures import Future
 
 from . import _native, errors
+from ._edge.bridge import refuse_in_callback
 from ._edge.calls import Bytes, Calls
 from ._edge.requester import Requester
 from ._edge.requests import timeout_error
@@ -151,6 +152,9 @@ class Group(ProcessLocal):
         Returns the group's revision at that point. It can be higher than the revision of the last applied command,
         because session entries also consume revisions.
         """
+        refuse_in_callback("read_barrier")
+        if (revision := self._calls.try_read_barrier(consistency, timeout)) is not None:
+            return revision
         return self._requester.wait(self._calls.read_barrier(consistency), timeout)
 
     def read_barrier_submit(self, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> Future[int]:

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList, PyTuple};
+use pyo3::types::{PyBytes, PyList};
 use raft_engine::{ClientConfig, Completion, DispatchError, GroupId, Permissions, Proposal, Refused};
 
 use crate::change::duration;
@@ -89,13 +89,13 @@ impl Client {
         self.0.cancel(tag);
     }
 
-    /// Blocks until requests complete. Returns the arguments for `Bridge.completed`, or `None` if the client is closed.
-    fn poll<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyTuple>>> {
+    /// Blocks until requests complete. Returns the argument for `Bridge.completed`, or `None` if the client is closed.
+    fn poll<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyList>>> {
         let polled = py.detach(|| self.0.poll(Duration::MAX));
         // The completions must be delivered in any case.
         self.1.forward(py).unwrap_or_else(|error| error.write_unraisable(py, None));
         match polled {
-            Ok(completions) => outcome::columns(py, &completions).map(Some),
+            Ok(completions) => outcome::runs(py, &completions).map(Some),
             Err(DispatchError::Closed) => Ok(None),
             Err(failure) => Err(error::dispatch(failure)),
         }

@@ -2,7 +2,7 @@
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyByteArray, PyBytes, PyMemoryView};
+use pyo3::types::{PyByteArray, PyBytes, PyList, PyMemoryView};
 
 /// A committed command, with its revision and timestamps.
 #[pyclass(frozen, get_all, module = "raft_engine.machine")]
@@ -95,6 +95,27 @@ impl Command {
             is_effect: command.is_effect,
         }
     }
+}
+
+/// Appends what `apply` produces to `results`, and returns false if that is more than `count`. `convert` is called for
+/// anything but `None` and `bytes`, before the next result is produced, because `apply` may reuse a buffer.
+#[pyfunction]
+pub(crate) fn collect_results(
+    produced: &Bound<'_, PyAny>,
+    results: &Bound<'_, PyList>,
+    count: usize,
+    convert: &Bound<'_, PyAny>,
+) -> PyResult<bool> {
+    for (position, result) in produced.try_iter()?.enumerate() {
+        let result = result?;
+        let is_plain = result.is_none() || result.is_exact_instance_of::<PyBytes>();
+        let result = if is_plain { result } else { convert.call1((result,))? };
+        if position == count {
+            return Ok(false);
+        }
+        results.append(result)?;
+    }
+    Ok(true)
 }
 
 /// Returns a `bytes` object unchanged, and copies other buffers because another thread could modify them.

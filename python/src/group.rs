@@ -61,6 +61,12 @@ impl Group {
         self.group.read_barrier_submit([ReadRequest::new(tag, consistency)], duration(timeout)?).map_err(error::refused)
     }
 
+    /// Returns the group's revision if this thread can tell that a barrier is already satisfied.
+    fn try_read_barrier(&self, freshness: &str, revision: u64, timeout: Option<f64>) -> PyResult<Option<u64>> {
+        duration(timeout)?;
+        Ok(self.group.try_read_barrier(consistency(freshness, revision)?))
+    }
+
     fn snapshot(&self, tag: u64, timeout: Option<f64>) -> PyResult<()> {
         self.group.snapshot_submit(tag, duration(timeout)?).map_err(error::refused)
     }

@@ -20,6 +20,7 @@ mod digest;
 mod directory;
 mod error;
 mod event;
+mod gatherer;
 mod group;
 mod log;
 mod machine;
@@ -43,13 +44,15 @@ mod _native {
     #[pymodule_export]
     use crate::client::{Client, issue_credentials};
     #[pymodule_export]
-    use crate::command::Command;
+    use crate::command::{Command, collect_results};
     #[pymodule_export]
     use crate::coordination::{Kv, Waiter};
     #[pymodule_export]
     use crate::directory::{directory_inspect, directory_recover, recovery_warning};
     #[pymodule_export]
     use crate::error::report_unraisable;
+    #[pymodule_export]
+    use crate::gatherer::Gatherer;
     #[pymodule_export]
     use crate::group::Group;
     #[pymodule_export]

@@ -246,7 +246,7 @@ impl StateMachine for PythonMachine {
     fn completed(&mut self, completions: &[Completion]) {
         let delivered = self.with_bridge(|bridge| {
             let py = bridge.py();
-            bridge.call_method1(pyo3::intern!(py, "completed"), outcome::columns(py, completions)?)?;
+            bridge.call_method1(pyo3::intern!(py, "completed"), (outcome::runs(py, completions)?,))?;
             Ok(())
         });
         // The callers of these requests would otherwise wait forever. The engine catches the panic and stops the group.

@@ -1,24 +1,34 @@
 //! Converts request outcomes to a name and a detail value. `raft_engine/_edge/requests.py` maps the names to
 //! exceptions.
 
-use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList, PyTuple};
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyBytes, PyList, PyTuple, PyType};
+use pyo3::{IntoPyObjectExt, intern};
 use raft_engine::{Completion, NotApplied, Outcome, Unknown};
 
 use crate::digest;
 
-/// Returns the arguments for `Bridge.completed`, with one list per field.
-pub(crate) fn columns<'py>(py: Python<'py>, completions: &[Completion]) -> PyResult<Bound<'py, PyTuple>> {
-    let details: PyResult<Vec<_>> = completions.iter().map(|completion| detail(py, completion)).collect();
-    let columns = [
-        PyList::new(py, completions.iter().map(|completion| completion.tag))?,
-        PyList::new(py, completions.iter().map(|completion| code(&completion.outcome)))?,
-        PyList::new(py, details?)?,
-        PyList::new(py, completions.iter().map(|completion| completion.revision))?,
-        PyList::new(py, completions.iter().map(|completion| completion.term))?,
-    ];
-    PyTuple::new(py, columns)
+/// Returns the argument for `Bridge.completed`: a `Run` for each series of completions with consecutive tags.
+pub(crate) fn runs<'py>(py: Python<'py>, completions: &[Completion]) -> PyResult<Bound<'py, PyList>> {
+    static APPLIED: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    let applied = APPLIED.import(py, "raft_engine.types", "Applied")?;
+    // The named tuple's own constructor is slower, because it is written in Python.
+    let new_tuple = py.get_type::<PyTuple>().getattr(intern!(py, "__new__"))?;
+
+    let runs = PyList::empty(py);
+    for run in completions.chunk_by(|earlier, later| earlier.tag.wrapping_add(1) == later.tag) {
+        let (mut results, mut failures) = (Vec::with_capacity(run.len()), Vec::new());
+        for (position, completion) in run.iter().enumerate() {
+            let (code, detail, revision, term) = row(py, completion)?;
+            if !code.is_empty() {
+                failures.push((position, code, detail.clone()));
+            }
+            results.push(new_tuple.call1((applied, (detail, revision, term)))?);
+        }
+        runs.append((run[0].tag, results, failures))?;
+    }
+    Ok(runs)
 }
 
 /// The code, detail, revision and term of one completion.

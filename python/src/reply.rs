@@ -66,7 +66,7 @@ impl Reply {
 #[pymethods]
 impl Reply {
     #[new]
-    fn new(event_loop: Py<PyAny>) -> Self {
+    pub(crate) fn new(event_loop: Py<PyAny>) -> Self {
         Self { event_loop, outcome: None, wakeup: None, is_blocking: false }
     }
 

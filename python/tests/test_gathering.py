@@ -10,6 +10,7 @@ import pytest
 import raft_engine
 from cluster import SECONDS
 from raft_engine._edge.requests import Requests
+from raft_engine._native import Gatherer
 from support import open_leader
 
 
@@ -37,7 +38,7 @@ async def test_a_lone_proposal_does_not_wait_for_others(requests):
     assert engine.calls[1:] == [([b"b", b"c"], None)]
 
 
-async def test_a_request_from_another_thread_does_not_strand_a_proposal(requests):
+async def test_a_request_from_another_thread_does_not_strand_a_proposal():
     class Raced(dict):
         """Simulates another thread registering a request immediately after each emptiness check."""
 
@@ -46,10 +47,10 @@ async def test_a_request_from_another_thread_does_not_strand_a_proposal(requests
             self[0] = None
             return had_requests
 
-    engine, requests._pending = Recorder(), Raced()
-    requests.propose(engine, b"a", None)
+    batches = []
+    Gatherer(asyncio.get_running_loop, Raced(), lambda *batch: batches.append(batch[3])).propose(None, b"a", None)
     await asyncio.sleep(0)
-    assert engine.calls == [([b"a"], None)]
+    assert batches == [[b"a"]]
 
 
 async def test_each_proposal_keeps_its_own_timeout(requests):

@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 from .. import errors
 from .._log import logger, report_unraisable
-from .._native import Command, Store
+from .._native import Command, Store, collect_results
 from .._native import SnapshotReader as NativeReader
 from .._snapshots import SnapshotReader, take_snapshot
 from .._text import encodable, printable
@@ -28,7 +28,7 @@ from ..evaluation import Evaluated, EvaluatingStateMachine
 from ..machine import Request, StateMachine, Wait, applying
 from ..types import Applied, Deadline, EventKind, Member
 from .methods import call_for_effect
-from .requests import Requests, Waiter, Wakeups
+from .requests import Requests, Run, Waiter, Wakeups
 from .rows import event_of
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -173,22 +173,8 @@ class Bridge:
         applying.keys = keys if has_waits else None
 
         try:
-            for result in self._machine.apply(commands):
-                converted: Result
-                if result is None or type(result) is bytes:
-                    converted = result
-                elif isinstance(result, errors.Rejected):
-                    converted = (encodable(result.reason), result.rejection_code)
-                elif isinstance(result, (bytes, bytearray, memoryview)):
-                    converted = bytes(result)
-                else:
-                    kind = type(result).__qualname__
-                    raise TypeError(f"`apply` must return bytes, None or a `Rejected` for each command, not {kind}")
-
-                if len(results) == len(commands):
-                    raise ValueError(f"`apply` returned more than {len(commands)} results for {len(commands)} commands")
-                results.append(converted)
-
+            if not collect_results(self._machine.apply(commands), results, len(commands), _convert_result):
+                raise ValueError(f"`apply` returned more than {len(commands)} results for {len(commands)} commands")
             if len(results) < len(commands):
                 raise ValueError(f"`apply` returned {len(results)} results for {len(commands)} commands")
             return results, keys, self.deadline(), None
@@ -328,10 +314,8 @@ class Bridge:
             return _NEVER, describe(error)
 
     @_callback
-    def completed(
-        self, tags: list[int], codes: list[str], details: list[Any], revisions: list[int], terms: list[int]
-    ) -> None:
-        self.requests.completed(tags, codes, details, revisions, terms)
+    def completed(self, runs: list[Run]) -> None:
+        self.requests.completed(runs)
 
     @_callback
     def event(self, *row: Any) -> None:
@@ -461,6 +445,16 @@ class Pieces:
                 close()
             except BaseException as error:
                 report_unraisable(error, close)
+
+
+def _convert_result(result: object) -> Result:
+    """Convert a result of `apply` that is neither None nor `bytes`."""
+    if isinstance(result, errors.Rejected):
+        return encodable(result.reason), result.rejection_code
+    if isinstance(result, (bytes, bytearray, memoryview)):
+        return bytes(result)
+    kind = type(result).__qualname__
+    raise TypeError(f"`apply` must return bytes, None or a `Rejected` for each command, not {kind}")
 
 
 def _convert_outcome(outcome: object) -> Evaluated | tuple[str, int]:

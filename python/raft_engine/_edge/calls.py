@@ -61,6 +61,10 @@ class Calls:
             "read_barrier", lambda tag, end: self._native.read_barrier(tag, freshness, revision, end), _revision
         )
 
+    def try_read_barrier(self, consistency: Consistency, timeout: float | None) -> int | None:
+        """Return the result of a barrier that is known to be satisfied, which needs no request."""
+        return self._native.try_read_barrier(*consistency_row(consistency), timeout)
+
     def snapshot(self) -> Call[int]:
         return Call("snapshot", self._native.snapshot, _revision)
 

@@ -10,9 +10,7 @@ executes atomically. A forked child therefore never inherits a held lock.
 from __future__ import annotations
 
 import asyncio
-import functools
 import itertools
-import operator
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -21,7 +19,7 @@ from typing import Any, Protocol, TypeVar
 
 from .. import errors
 from .._log import report_unraisable
-from .._native import Reply, resolve
+from .._native import Gatherer, Reply, resolve
 from ..types import Applied, Completion
 
 _Result = TypeVar("_Result")
@@ -137,15 +135,10 @@ Grace = Callable[[], float]
 # engine's completion to arrive.
 _DELIVERY_SECONDS = 0.003
 
-# Bypasses the named tuple's constructor, which is slower because it is written in Python.
-_as_applied: Callable[[tuple[Any, int, int]], Applied] = functools.partial(tuple.__new__, Applied)
 
-# A batch is submitted as soon as it has this many proposals, so that the engine can process them while the event loop
-# produces more.
-_MAX_GATHERED = 128
-
-# Proposals can share a batch if their timeouts differ by less than this many seconds.
-_TIMEOUT_TOLERANCE = 0.0001
+Run = tuple[int, list[Completion], list[tuple[int, str, Any]]]
+"""The completions for consecutive tags: the first tag, the completions, and the position, code and detail of each
+failure, for which that list has only a placeholder."""
 
 
 class Proposer(Protocol):
@@ -280,31 +273,17 @@ class AsyncBatch(Batch):
 class Gathered(Waiter):
     """Proposals made during one event loop iteration, which share a native call and a timer."""
 
-    __slots__ = ("commands", "futures", "loop", "proposer", "timeout", "_all_done", "_remaining")
+    __slots__ = ("_all_done", "_futures", "_loop", "_remaining")
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: float | None) -> None:
-        self.loop, self.proposer, self.timeout = loop, proposer, timeout
-        self.commands: list[object] = []
-        self.futures: list[Reply] = []
+    def __init__(self, loop: asyncio.AbstractEventLoop, futures: list[Reply]) -> None:
+        self._loop, self._futures = loop, futures
+        self.count = self._remaining = len(futures)
         self._all_done: asyncio.Future[None] | None = None
 
-    def accepts(self, loop: asyncio.AbstractEventLoop, proposer: Proposer, timeout: float | None) -> bool:
-        """Return whether a proposal can join this batch. If the timeouts differ slightly, the longer one applies."""
-        if loop is not self.loop or proposer is not self.proposer:
-            return False
-        if timeout is None or self.timeout is None or timeout == self.timeout:
-            return timeout == self.timeout
-        is_near = timeout > 0 and abs(timeout - self.timeout) < _TIMEOUT_TOLERANCE
-        if is_near:
-            self.timeout = max(self.timeout, timeout)
-        return is_near
-
-    def seal(self, grace: Grace) -> None:
-        """Close the batch to new proposals and start its timeout."""
-        self.count = self._remaining = len(self.futures)
-        if self.timeout is not None:
-            self._all_done = self.loop.create_future()
-            resolve_after(self.timeout + _DELIVERY_SECONDS, self._all_done, self._time_out, grace)
+    def start_timer(self, timeout: float, grace: Grace) -> None:
+        """Time the proposals out unless they complete first."""
+        self._all_done = self._loop.create_future()
+        resolve_after(timeout + _DELIVERY_SECONDS, self._all_done, self._time_out, grace)
 
     def abandon(self) -> None:
         """Cancel the timeout because the engine rejected the batch."""
@@ -312,15 +291,15 @@ class Gathered(Waiter):
             self._all_done.cancel()
 
     def _time_out(self) -> None:
-        for future in self.futures:
+        for future in self._futures:
             future.set_result(timeout_error())
 
     def complete(self, position: int, completion: Completion, wakeups: Wakeups) -> None:
         self.complete_run(position, [completion], wakeups)
 
     def complete_run(self, first: int, completions: list[Completion], wakeups: Wakeups) -> None:
-        results = wakeups.setdefault(self.loop, [])
-        results += zip(self.futures[first : first + len(completions)], completions)
+        results = wakeups.setdefault(self._loop, [])
+        results += zip(self._futures[first : first + len(completions)], completions)
         self._remaining -= len(completions)
         if self._remaining == 0 and self._all_done is not None:
             results.append((self._all_done, None))
@@ -399,74 +378,55 @@ class Wakers:
 
 
 class Requests:
-    """The pending requests of one group. `failure` returns the exception that stopped the group, if any."""
+    """The pending requests of one group. `failure` returns the exception that stopped the group, if any.
+
+    Attributes:
+        propose: Proposes a command on behalf of a coroutine. If other requests are pending, submission is deferred to
+            the end of the current event loop iteration.
+        submit_gathered: Submits the proposals that this thread has deferred.
+    """
 
     def __init__(self, failure: Callable[[], BaseException | None], grace: Grace) -> None:
         self.wakers = Wakers()
         self._failure = failure
         self._grace = grace
-        self._gathering: dict[int, Gathered] = {}  # Keyed by thread ID.
         self._numbers = itertools.count(1)
         self._pending: dict[int, tuple[Waiter, int]] = {}
+        gatherer = Gatherer(running_loop, self._pending, self._submit_batch)
+        self.propose, self.submit_gathered = gatherer.propose, gatherer.flush
 
     def __len__(self) -> int:
         return len(self._pending)
 
-    def propose(self, proposer: Proposer, data: object, timeout: float | None) -> Reply:
-        """Propose a command on behalf of a coroutine.
-
-        If other requests are pending, submission is deferred to the end of the current event loop iteration.
-        """
-        loop, thread = running_loop(), threading.get_ident()
-        future = Reply(loop)
-
-        batch = self._gathering.get(thread)
-        is_alone = False
-        if batch is None or not batch.accepts(loop, proposer, timeout):
-            self.submit_gathered()
-            batch = self._gathering[thread] = Gathered(loop, proposer, timeout)
-            # Read `_pending` only once, because other threads modify it. A timeout that is not a number cannot be
-            # compared, so its proposal is not batched.
-            is_alone = not self._pending or not (timeout is None or isinstance(timeout, (float, int)))
-            if not is_alone:
-                loop.call_soon(self.submit_gathered)
-
-        batch.commands.append(data)
-        batch.futures.append(future)
-        # Buffers other than `bytes` could be modified before a deferred submission.
-        if is_alone or type(data) is not bytes or len(batch.futures) >= _MAX_GATHERED:
-            self.submit_gathered()
-        return future
-
-    def submit_gathered(self) -> None:
-        """Submit the proposals that this thread has deferred."""
-        batch = self._gathering.pop(threading.get_ident(), None)
-        if batch is not None and not batch.loop.is_closed():
-            self._submit_or_fail(batch)
-
-    def _submit_or_fail(self, batch: Gathered) -> None:
+    def _submit_batch(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        proposer: Proposer,
+        timeout: float | None,
+        commands: list[object],
+        futures: list[Reply],
+    ) -> None:
         """Submit a batch. If it is rejected, retry each proposal separately so that no caller gets another's error."""
-        commands, batch.commands = batch.commands, []
+        if loop.is_closed():
+            return
+        batch = Gathered(loop, futures)
         try:
-            batch.seal(self._grace)
-            self.submit(batch, lambda tag: batch.proposer.propose(tag, commands, batch.timeout, 0))
+            if timeout is not None:
+                batch.start_timer(timeout, self._grace)
+            self.submit(batch, lambda tag: proposer.propose(tag, commands, timeout, 0))
         except Exception as error:
             batch.abandon()
             if len(commands) == 1:
-                return batch.futures[0].set_exception(error)
-
-            for command, future in zip(commands, batch.futures):
-                alone = Gathered(batch.loop, batch.proposer, batch.timeout)
-                alone.commands, alone.futures = [command], [future]
-                self._submit_or_fail(alone)
+                return futures[0].set_exception(error)
+            for command, future in zip(commands, futures):
+                self._submit_batch(loop, proposer, timeout, [command], [future])
 
     def submit(self, waiter: Waiter, send: Callable[[int], None]) -> int:
         """Register a waiter, submit its requests by calling `send` with the first tag, and return that tag.
 
         If `send` raises, the waiter is unregistered.
         """
-        if self._gathering:
-            self.submit_gathered()  # Preserve the order of this thread's requests.
+        self.submit_gathered()  # Preserve the order of this thread's requests.
 
         count = waiter.count
         if count > MAX_BATCH:
@@ -483,24 +443,15 @@ class Requests:
             raise
         return number * _BATCH_TAGS
 
-    def completed(
-        self, tags: list[int], codes: list[str], details: list[Any], revisions: list[int], terms: list[int]
-    ) -> None:
-        """Deliver completions to their waiters. Each list has one element for each completion.
-
-        Only one thread calls this at a time.
-        """
-        completions: list[Completion] = list(map(_as_applied, zip(details, revisions, terms)))
-        for at in itertools.compress(itertools.count(), codes):
-            completions[at] = self._failed(codes[at], details[at])
-
-        pending, at = self._pending, 0
+    def completed(self, runs: list[Run]) -> None:
+        """Deliver completions to their waiters. Only one thread calls this at a time."""
+        pending = self._pending
         wakeups: Wakeups = {}
-        # True at each position where a run of consecutive tags ends.
-        breaks = map(operator.ne, map(operator.sub, tags[1:], tags), itertools.repeat(1))
-        for end in (*itertools.compress(itertools.count(1), breaks), len(tags)):
-            batch, position = divmod(tags[at], _BATCH_TAGS)
-            run, at = completions[at:end], end
+        for tag, run, failures in runs:
+            for at, code, detail in failures:
+                run[at] = self._failed(code, detail)
+
+            batch, position = divmod(tag, _BATCH_TAGS)
             registered = pending.get(batch)
             if registered is None:
                 continue  # `submit` was interrupted, perhaps by Ctrl-C, after the engine accepted the batch.
