@@ -22,7 +22,7 @@ all: $(BUILD)/floor $(BUILD)/bench-node $(BUILD)/bench-callers $(BUILD)/bench-sc
 peers:
 	$(CARGO) build --quiet --locked --release --manifest-path $(ROOT)/bench/peers/raft-rs/Cargo.toml --target-dir $(TARGET)/peers
 	cp $(TARGET)/peers/release/raft-rs-node $(BUILD)
-	go build -C $(ROOT)/bench/peers/go -o $(BUILD)/ ./etcd ./etcd-raft
+	go build -C $(ROOT)/bench/peers/go -o $(BUILD)/ ./dragonboat ./etcd ./etcd-raft
 
 run: all
 	$(PYTHON) $(ROOT)/bench/run.py --bin $(BUILD) $(ARGS)

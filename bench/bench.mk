@@ -20,7 +20,7 @@ bench-jobs: python ## Compare the scheduler example with PostgreSQL; ARGS are pa
 bench-overload: python ## Measure how many commands complete in time during an overload
 	@mkdir -p build && cd build && $(VENV_PYTHON) ../bench/overload.py $(ARGS)
 
-bench-peers: ## Benchmark against raft-rs, etcd's raft and etcd, and draw the README chart (needs Go)
+bench-peers: ## Benchmark against raft-rs, etcd's raft, etcd and Dragonboat, and draw the README chart (needs Go)
 	@$(MAKE) --no-print-directory -C bench all peers
 	$(PYTHON) bench/peers/run.py
 

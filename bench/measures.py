@@ -124,6 +124,16 @@ def measures() -> dict[str, Measure]:
         Measure("leader_rss_1m", "leader RSS after 1 M commands", "MB", 128.0, False),
         Measure("rss_after_restart", "RSS after a restart, one command per entry", "MB", 48.0, False),
         Measure("idle_cpu", "idle server, busiest of three", "% of a core", 0.3, False),
+        Measure("features_barrier", "lease barrier that is already satisfied", "us", 0.6, False),
+        Measure("features_client", "4,096 outstanding, C client vs. member", "commands/s", 0.5, True),
+        Measure("features_new_server", "256 outstanding, 4 KiB, new cluster, p99", "ms", None, False),
+        Measure("features_log", "log of 1 M commands, printing vs. reading", "s", 12, False),
+        Measure("features_backup", "backup of 1,000 small groups", "s", None, False),
+        # The floor is another build. The targets apply to 1.0.0-rc.2.
+        Measure("against_features_new_server", "256 outstanding, 4 KiB, new cluster, p99", "ms", 0.2, False),
+        Measure("against_features_log", "log of 1 M commands", "s", 0.2, False),
+        Measure("against_features_backup", "backup of 1,000 small groups", "s", 0.2, False),
+        Measure("against_features_busy_groups", "4,096 outstanding in 1,000 groups", "commands/s", 1.4, True),
         Measure("groups_idle_start", "10,000 new groups, time to elect leaders", "s", 5.0, False),
         Measure("groups_idle_cpu", "10,000 idle groups, busiest server", "cores", 0.1, False),
         Measure("groups_idle_rss", "10,000 idle groups, largest server", "MB", 200.0, False),
@@ -158,6 +168,8 @@ def measures() -> dict[str, Measure]:
         # The floor is a `SortedDict` with a thousand keys.
         Measure("python_sorted_page", "page of 50, 1 M vs. 1,000 sorted keys", "us", 2, False),
         # The floor is the Python package of another checkout.
+        Measure("python_rc2_throughput_256x128", "256 awaited, state machine vs. rc.2", "commands/s", 1.6, True),
+        Measure("python_rc2_latency_p50_1x128", "1 awaited, p50, state machine vs. rc.2", "us", 1.0, False),
         Measure("python_rc2_dict_256x128", "256 awaited, replicated Dict vs. rc.2", "commands/s", 1.4, True),
         Measure("python_rc2_dict_p50_1x128", "1 awaited, p50, replicated Dict vs. rc.2", "us", 1.1, False),
         Measure("python_rc2_fill", "1 M values vs. rc.2: storing", "s", None, False),

@@ -23,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import NamedTuple
 
+from features import Features, Programs
 from measures import READS, figure, measures, table
 from objects import large_objects, migration_seconds, rc_2_package, sorted_pages
 from scale import Scale
@@ -71,9 +72,9 @@ SINGLE_BYTES = 16
 IDLE_SECONDS = 3.0
 # With these settings, the log keeps a million commands, and no snapshot is taken.
 KEEP_THE_LOG = {"snapshot_log_bytes": 8 << 30, "log_target_bytes": 16 << 30}
-# Each of these options selects only the measurements that have its name as their prefix. `--against` and
-# `--python` can be combined.
-PARTS = ("against", "tls", "abi", "python", "groups", "large")
+# Each of these options selects only the measurements that have its name as their prefix. `--against` can be
+# combined with `--python` or `--features`.
+PARTS = ("against", "tls", "abi", "python", "groups", "large", "features")
 
 
 class Build(NamedTuple):
@@ -90,7 +91,9 @@ class Bench:
         self.node = options.bin / "bench-node"
         self.floor_program = options.bin / "floor"
         self.other: Path | None = options.against
-        self.rounds = options.rounds or (MANY_ROUNDS if options.against or options.abi else ROUNDS)
+        self.rounds = options.rounds or (
+            MANY_ROUNDS if options.against and not options.features or options.abi else ROUNDS
+        )
         self.kills = options.kills
         self.state_bytes = options.state_mb * 1_000_000
         self.config: dict[str, object] = dict(item.split("=", 1) for item in options.config)
@@ -120,6 +123,7 @@ class Bench:
         self.objects()
         self.snapshot_pause()
         self.scale()
+        self.features()
 
         # The average number of CPUs used by other processes. Results are unreliable if, for example, a build is
         # running.
@@ -474,8 +478,10 @@ class Bench:
             ours = Build("this build", HERE.parent / node)
             rc_2 = Build("rc.2", package.parent / node, env={**os.environ, "PYTHONPATH": str(package)})
             self.compare_builds("python_rc2", DICT_WRITES, ours, rc_2)
+            plain = (build._replace(node=build.node.with_name("raft_engine_node.py")) for build in (ours, rc_2))
+            self.compare_builds("python_rc2", WRITES, *plain)
 
-            if any(name.startswith("python_rc2_") and "_dict_" not in name for name in self.wanted):
+            if any(name.startswith("python_rc2_") and not name.endswith("x128") for name in self.wanted):
                 for figures, floor in large_objects(self.rounds, rc_2.env):
                     for name, value in figures.items():
                         self.record(f"python_rc2_{name}", value, floor[name])
@@ -510,6 +516,15 @@ class Bench:
             for prefix, measure in parts.items():
                 if any(name.startswith(prefix) for name in self.wanted):
                     measure()
+
+    def features(self) -> None:
+        """Measures barriers, a client, a new cluster, raftctl and many groups."""
+        ours = Programs.of(HERE.parent)._replace(servers=self.node.parent)
+        features = Features(ours, self.other and Programs.of(self.other), self.config, self.rounds)
+        for name in self.all:
+            _, is_feature, method = name.partition("features_")
+            for figures in getattr(features, method)() if is_feature and name in self.wanted else ():
+                self.record(name, *figures)
 
     def report(self, seconds: float) -> dict:
         return {
@@ -584,6 +599,7 @@ def main() -> int:
     )
     parser.add_argument("--groups", action="store_true", help="only measure thousands of groups")
     parser.add_argument("--large", action="store_true", help="only measure large states and commands")
+    parser.add_argument("--features", action="store_true", help="only measure features beside the commit path")
     parser.add_argument("--state-mb", type=int, default=4000, help="state size for --large, in MB")
     options = parser.parse_args()
 

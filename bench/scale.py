@@ -76,8 +76,7 @@ class Scale:
                 self.record("groups_crowded_terms", max(each(servers, "terms")) / CROWDED_GROUPS)
 
     def busy_groups(self) -> None:
-        with self._led(BUSY_GROUPS) as many, self._led(1) as one:
-            until_steady(many)
+        with balanced(self.program, self.config) as many, self._led(1) as one:
             self.record("groups_busy", run(many, 4096, 128), run(one, 4096, 128))
 
     def snapshot(self) -> None:
@@ -137,6 +136,15 @@ class Scale:
             servers.start([3])
             until(lambda: any(each(servers, "restored_ns")), "a restore")
         return self.state_bytes * 1e3 / (max(each(servers, "restored_ns")) - began_ns)
+
+
+@contextlib.contextmanager
+def balanced(program: Path, config: dict[str, object]) -> Iterator[Servers]:
+    """Starts servers with `BUSY_GROUPS` groups, and waits until the leaders stay where they are."""
+    with Servers(program, config, ["--groups", str(BUSY_GROUPS)]) as servers:
+        until(lambda: all(led == BUSY_GROUPS for led in each(servers, "led")), "a leader in every group")
+        until_steady(servers)
+        yield servers
 
 
 def each(servers: Servers, key: str) -> list[int]:

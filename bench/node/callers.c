@@ -6,11 +6,14 @@
  *   session COUNT BYTES MS    COUNT commands are outstanding in one session
  *   steady RATE BYTES MS      RATE commands per second, at random times
  *   reads RATE BYTES MS       like steady, but measures a linearizable read that is made every millisecond meanwhile
+ *   barrier COUNT 0 MS        COUNT threads repeat a lease barrier
+ *   client COUNT BYTES MS     COUNT commands are outstanding in a client of this server, which needs client_listen
  *   status
  */
 #include "common.h"
 
 #include <math.h>
+#include <raft/client.h>
 
 /* A tag below MAX_OUTSTANDING is an index into `proposed_ns`. Any other tag is the time of the proposal. */
 enum { MAX_OUTSTANDING = 4096, TIMEOUT_MS = 10000 };
@@ -95,10 +98,18 @@ static void *call(void *unused) {
     return unused;
 }
 
-static void from_threads(size_t count) {
+static void *pass_barriers(void *unused) {
+    for (uint64_t since = now_ns(), now; since < end_ns; since = now) {
+        if (raft_group_read_barrier(group, RAFT_READ_LEASE, 0, TIMEOUT_MS, NULL, NULL) != RAFT_OK) failures++;
+        record_latency(since, now = now_ns());
+    }
+    return unused;
+}
+
+static void from_threads(size_t count, void *(*body)(void *)) {
     static pthread_t threads[MAX_OUTSTANDING];
     for (size_t i = 0; i < count; i++) {
-        if (pthread_create(&threads[i], NULL, call, NULL) != 0) exit(1);
+        if (pthread_create(&threads[i], NULL, body, NULL) != 0) exit(1);
     }
     for (size_t i = 0; i < count; i++) pthread_join(threads[i], NULL);
 }
@@ -108,6 +119,41 @@ static void in_session(size_t count) {
     for (size_t i = 0; i < count; i++) first[i] = (struct raft_proposal){.tag = i, .data = data, .length = bytes};
     outstanding = count;
     submit_in_session(first, count, now_ns());
+}
+
+static void submit_to_client(struct raft_client *client, size_t count) {
+    static struct raft_proposal proposals[MAX_OUTSTANDING];
+    uint64_t now = now_ns();
+    for (size_t i = 0; i < count; i++) proposals[i] = (struct raft_proposal){.tag = now, .data = data, .length = bytes};
+    struct raft_error *error = NULL;
+    must(raft_client_propose_submit(client, proposals, count, sizeof *proposals, TIMEOUT_MS, &error), &error,
+         "proposing");
+    outstanding += count;
+}
+
+static void completed_in_client(void *client, const struct raft_completion *completions, size_t count) {
+    uint64_t now = now_ns();
+    for (size_t i = 0; i < count; i++) {
+        if (completions[i].outcome != RAFT_OUTCOME_APPLIED) failures++;
+        record_latency(completions[i].tag, now);
+    }
+    outstanding -= count;
+    if (now < end_ns) submit_to_client(client, count);
+}
+
+static void through_client(size_t count) {
+    struct raft_error *error = NULL;
+    struct raft_server_info info = {.size = sizeof info};
+    must(raft_server_status(host.server, &info, &error), &error, "reading the status");
+    char address[32];
+    snprintf(address, sizeof address, "127.0.0.1:%" PRIu32, info.client_port);
+
+    struct raft_client *client = NULL;
+    must(raft_client_connect("bench", address, NULL, 0, &client, &error), &error, "connecting");
+    for (submit_to_client(client, count); outstanding > 0;) {
+        raft_client_dispatch(client, completed_in_client, client, sizeof(raft_completion), TIMEOUT_MS, NULL);
+    }
+    raft_client_free(client);
 }
 
 static void at_random_times(size_t rate) {
@@ -150,8 +196,10 @@ static void load(const char *name, size_t count, uint64_t ms) {
         at_random_times(count);
     } else if (strcmp(name, "session") == 0) {
         in_session(count);
+    } else if (strcmp(name, "client") == 0) {
+        through_client(count);
     } else {
-        from_threads(count);
+        from_threads(count, strcmp(name, "barrier") == 0 ? pass_barriers : call);
     }
     while (outstanding > 0) usleep(10000);
 
@@ -160,7 +208,7 @@ static void load(const char *name, size_t count, uint64_t ms) {
     if (failures > 0) {
         answer("{\"reply\": \"%s\", \"error\": \"some commands were not applied\"}", name);
     } else {
-        answer("{\"reply\": \"%s\", \"commands_per_s\": %" PRIu64 ", \"p50_us\": %.1f, \"p99_us\": %.1f}", name,
+        answer("{\"reply\": \"%s\", \"commands_per_s\": %" PRIu64 ", \"p50_us\": %.3f, \"p99_us\": %.1f}", name,
                all.count * 1000 / ms, percentile_us(&all, 0.5), percentile_us(&all, 0.99));
     }
 }

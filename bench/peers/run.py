@@ -16,12 +16,22 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "bench"), str(ROOT / "release")]
+import scale  # noqa: E402
 from run import RUN_MS, USED_LOG_BYTES  # noqa: E402
 from servers import DATA, NodeError, Servers  # noqa: E402
 from stamp import VERSION  # noqa: E402
 
 RECORD, CHART = ROOT / "bench/out/peers.json", ROOT / "docs/pictures/speed.svg"
-PROGRAMS = {"libraft": "bench-node", "raft-rs": "raft-rs-node", "etcd's raft": "etcd-raft", "etcd": "etcd"}
+PROGRAMS = {
+    "libraft": "bench-node",
+    "raft-rs": "raft-rs-node",
+    "etcd's raft": "etcd-raft",
+    "etcd": "etcd",
+    "Dragonboat": "dragonboat",
+}
+# The programs that can run many groups.
+WITH_GROUPS = {"libraft": "bench-scale", "Dragonboat": "dragonboat"}
+MANY_GROUPS = "1,000 groups, 4,096 outstanding: commands/s"
 # For each chart panel, by its key in peers.json: the number of outstanding commands, their size, and the metric.
 LOADS = {
     "128 B, 256 outstanding: commands a second": (256, 128, "commands_per_s"),
@@ -62,6 +72,7 @@ def measure(rounds: int) -> dict:
                     engines[name].check_replicas()  # This also waits until the followers are idle.
                 print(title, {name: round(values[-1]) for name, values in figures[title].items()}, flush=True)
 
+    figures[MANY_GROUPS] = measure_many_groups(rounds)
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     about = {
         "date": str(datetime.date.today()),
@@ -70,6 +81,17 @@ def measure(rounds: int) -> dict:
         "model": model and model[1],
     }
     return {"about": about, "figures": figures}
+
+
+def measure_many_groups(rounds: int) -> dict[str, list[int]]:
+    figures: dict[str, list[int]] = {name: [] for name in WITH_GROUPS}
+    for number in range(rounds):
+        # Only one cluster runs at a time, because Dragonboat's idle groups keep sending heartbeats.
+        for name in list(WITH_GROUPS)[:: -1 if number % 2 else 1]:
+            with scale.balanced(ROOT / "build/bench" / WITH_GROUPS[name], {}) as servers:
+                figures[name].append(scale.run(servers, 4096, 128))
+        print(MANY_GROUPS, {name: values[-1] for name, values in figures.items()}, flush=True)
+    return figures
 
 
 def panel_title(outstanding: int, size: int, metric: str) -> str:
@@ -82,22 +104,23 @@ def panel_title(outstanding: int, size: int, metric: str) -> str:
 def draw(figures: dict) -> str:
     parts = []
     for panel, (load, rounds) in enumerate(figures.items()):
-        left, top = 16 + panel % 2 * 380, 26 + panel // 2 * 130
+        left, top = 16 + panel % 2 * 380, 26 + panel // 2 * 153
         medians = {name: statistics.median(values) for name, values in rounds.items()}
-        parts.append(f'<text x="{left}" y="{top}" font-weight="bold">{panel_title(*LOADS[load])}</text>')
+        title = panel_title(*LOADS[load]) if load in LOADS else load
+        parts.append(f'<text x="{left}" y="{top}" font-weight="bold">{title}</text>')
         for row, (name, median) in enumerate(medians.items()):
             y, width = top + 12 + row * 23, max(1, round(200 * median / max(medians.values())))
-            parts.append(f'<text x="{left + 72}" y="{y + 13}" text-anchor="end">{name}</text>')
+            parts.append(f'<text x="{left + 76}" y="{y + 13}" text-anchor="end">{name}</text>')
             parts.append(
-                f'<rect x="{left + 80}" y="{y}" width="{width}" height="17" fill="{"#9aa5b1" if row else "#1565c0"}"/>'
+                f'<rect x="{left + 84}" y="{y}" width="{width}" height="17" fill="{"#9aa5b1" if row else "#1565c0"}"/>'
             )
-            parts.append(f'<text x="{left + 86 + width}" y="{y + 13}">{float(f"{median:.3g}"):,.0f}</text>')
+            parts.append(f'<text x="{left + 90 + width}" y="{y + 13}">{float(f"{median:.3g}"):,.0f}</text>')
 
     head = (
-        '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 770 272" width="770" '
+        '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 770 402" width="770" '
         'font-family="sans-serif" font-size="13" fill="#1f2933">'
     )
-    return "\n".join([head, '<rect width="770" height="272" rx="6" fill="white"/>', *parts, "</svg>\n"])
+    return "\n".join([head, '<rect width="770" height="402" rx="6" fill="white"/>', *parts, "</svg>\n"])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-// Package node lets both Go servers handle `status` and `run` requests like bench-node. See bench/README.md.
+// Package node lets the Go servers handle `status` and `run` requests like bench-node. See bench/README.md.
 package node
 
 import (
@@ -72,17 +72,27 @@ func (load *Load) Counts(now time.Time) bool { return now.After(load.Begin) && n
 func (load *Load) Report(latencies []time.Duration) {
 	slices.Sort(latencies)
 	rate := float64(len(latencies)) / load.End.Sub(load.Begin).Seconds()
-	answer(map[string]any{"reply": "run", "commands_per_s": rate, "p50_us": latencies[len(latencies)/2].Microseconds()})
+	fields := map[string]any{"reply": "run", "commands_per_s": rate, "failures": 0}
+	if len(latencies) > 0 {
+		fields["p50_us"] = latencies[len(latencies)/2].Microseconds()
+	}
+	Answer(fields)
 }
 
 // Fail responds to a `run` request with an error.
-func Fail(reason string) { answer(map[string]any{"reply": "run", "error": reason}) }
+func Fail(reason string) { Answer(map[string]any{"reply": "run", "error": reason}) }
 
 // Status responds to a `status` request.
 func Status(id, leader, term, commit, applied, commands, checksum uint64) {
-	role := map[bool]string{true: "leader", false: "other"}[id == leader]
-	answer(map[string]any{"reply": "status", "role": role, "leader": leader, "term": term, "commit": commit, "applied": applied,
-		"commands": commands, "checksum": checksum})
+	Answer(StatusFields(id, leader, term, commit, applied, commands, checksum))
 }
 
-func answer(fields map[string]any) { Check(json.NewEncoder(os.Stdout).Encode(fields)) }
+// StatusFields returns the response to a `status` request.
+func StatusFields(id, leader, term, commit, applied, commands, checksum uint64) map[string]any {
+	role := map[bool]string{true: "leader", false: "other"}[id == leader]
+	return map[string]any{"reply": "status", "role": role, "leader": leader, "term": term, "commit": commit, "applied": applied,
+		"commands": commands, "checksum": checksum}
+}
+
+// Answer writes a response.
+func Answer(fields map[string]any) { Check(json.NewEncoder(os.Stdout).Encode(fields)) }
