@@ -24,8 +24,10 @@ static Context *internal; /* database 1: the module's index of key deadlines */
  * Commands inside MULTI are rejected at EXEC.
  */
 static const char LOCALS[] =
-    " auth client command discard echo exec hello host: info latency multi ping post quit raft raft.call reset "
+    " auth command discard echo exec hello host: info latency multi ping post quit raft raft.call reset "
     "shutdown slowlog time ";
+/* The subcommands of CLIENT that do not concern reads, writes or blocked clients, which the module takes over. */
+static const char CLIENT_LOCALS[] = " capa getname help id info kill list no-evict setinfo setname ";
 static const char READS[] =
     " bitcount bitpos dbsize exists get getbit getrange hexists hget hgetall hkeys hlen hmget hrandfield hscan hstrlen "
     "hvals keys lcs lindex llen lpos lrange mget randomkey scan scard sdiff sinter sintercard sismember smembers "
@@ -466,6 +468,7 @@ static void intercept(Filter *filter) {
     String *name = vk.CommandFilterArgGet(filter, 0);
     String *first = vk.CommandFilterArgGet(filter, 1);
     if (is_one_of(name, LOCALS)) return;
+    if (is_one_of(name, " client ") && is_one_of(first, CLIENT_LOCALS)) return;
     if (is_one_of(name, " config ") && is_one_of(first, " get ")) return;
     if (is_one_of(name, " select ") && is_one_of(first, " 0 ")) return;
     vk.CommandFilterArgInsert(filter, 0, vk.CreateString(NULL, "raft.call", 9));
@@ -477,6 +480,9 @@ static int call_command(Context *client, String **words, int count) {
     bool is_write = is_one_of(name, WRITES);
     const char *unsupported = is_write || is_one_of(name, READS) ? NULL : text(name);
     if (vk.GetContextFlags(client) & IN_MULTI) unsupported = "MULTI";
+    if (count > 2 && is_one_of(name, " client ")) {
+        return vk.ReplyWithErrorFormat(client, "ERR 'CLIENT %.64s' is not available under Raft", text(words[2]));
+    }
     if (unsupported) return vk.ReplyWithErrorFormat(client, "ERR '%.64s' is not available under Raft", unsupported);
 
     /* A dry run checks the number of arguments and the user's ACL permissions. */

@@ -151,9 +151,13 @@ def test_unsupported_commands_are_rejected_without_effect(clients):
         "raft.call",
         "watch k",
         "subscribe c",
+        "client tracking on",
+        "client reply off",
+        "client pause 10 write",
     ]:
         assert re.search("^ERR '.*' is not available under Raft$", client(*command.split())), command
 
+    assert [client("CLIENT", "SETNAME", "a"), client("CLIENT", "GETNAME")] == ["OK", "a"]
     assert [client("MULTI"), client("SET", "k", "w")] == ["OK", "QUEUED"]
     assert client("EXEC") == ["ERR 'MULTI' is not available under Raft"]
     assert re.search("at most 8 MiB", client("SET", "k", "x" * (8 << 20)))
