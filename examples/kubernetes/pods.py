@@ -151,7 +151,7 @@ class StatefulSet(Cluster):
         stateful = next(doc for doc in yaml.safe_load_all(MANIFEST.read_text()) if doc["kind"] == "StatefulSet")
         self.container = stateful["spec"]["template"]["spec"]["containers"][0]
         self.service = stateful["spec"]["serviceName"]
-        self.min_ready_seconds = stateful["spec"]["minReadySeconds"]
+        self.min_ready_seconds = 2  # The pause in rollout.sh.
         self.pods = [Pod(self, f"{stateful['metadata']['name']}-{i}") for i in range(stateful["spec"]["replicas"])]
 
         subprocess.run([raftctl, "secret", directory / "secret"], check=True, capture_output=True)

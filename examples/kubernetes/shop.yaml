@@ -8,8 +8,8 @@ spec:
   replicas: 3
   # A pod needs a quorum to become ready, so it must not wait for the previous pod.
   podManagementPolicy: Parallel
-  # A ready pod can reach the leader. This delay gives its other peers time to learn its new address.
-  minReadySeconds: 2
+  # A rolling update ignores the disruption budget, and can stop a ready pod while another is down. Use rollout.sh.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: shop}
   template:
@@ -109,5 +109,7 @@ metadata:
   name: shop
 spec:
   maxUnavailable: 1
+  # A pod that a bad release has broken can always be replaced.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app: shop}
