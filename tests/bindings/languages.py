@@ -21,6 +21,8 @@ ROOT = HERE.parent.parent
 BUILD = ROOT / "build" / "bindings"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 PROFILE = os.environ.get("PROFILE", "checked")
+# The JVM prints its findings among the responses, which fails the test.
+JNI_CHECKS = [] if PROFILE == "release" else ["-Xcheck:jni"]
 CLASSES = f"{ROOT}/bindings/java/target/classes:{BUILD}/driver-java"
 
 # For each language: the command that starts its driver, and a file that exists if the driver is available.
@@ -30,7 +32,7 @@ DRIVERS = {
     "Rust": ([TARGET / PROFILE / "bindings-driver"], TARGET / PROFILE / "bindings-driver"),
     "Python": ([sys.executable, HERE / "python" / "driver.py"], HERE / "python" / "driver.py"),
     "Go": ([BUILD / "driver-go"], BUILD / "driver-go"),
-    "Java": (["java", "-cp", CLASSES, "Driver"], BUILD / "driver-java" / "Driver.class"),
+    "Java": (["java", *JNI_CHECKS, "-cp", CLASSES, "Driver"], BUILD / "driver-java" / "Driver.class"),
     "JavaScript": (["node", HERE / "node" / "driver.js"], ROOT / "bindings" / "node" / "prebuilds"),
 }
 LANGUAGES = [language for language, (_, needed) in DRIVERS.items() if needed.exists()]

@@ -43,6 +43,8 @@ typedef struct list {
 
 static list borrow_all(JNIEnv *env, jobjectArray arrays) {
     size_t count = (size_t)(*env)->GetArrayLength(env, arrays);
+    /* Each element stays referenced until the call returns. */
+    (*env)->EnsureLocalCapacity(env, (jint)count + 16);
     list all = {calloc(count + 1, sizeof *all.arrays), calloc(count + 1, sizeof *all.texts), count};
     for (size_t i = 0; i < count; i++) {
         all.arrays[i] = borrow(env, (*env)->GetObjectArrayElement(env, arrays, (jsize)i));
@@ -84,7 +86,7 @@ static void throw_error(JNIEnv *env, raft_error *error) {
         jobject exception = (*env)->CallStaticObjectMethod(
             env, class, make, (jint)raft_error_code(error), (jint)raft_error_outcome(error),
             (jlong)raft_error_leader(error), (jint)raft_error_rejection_code(error), copied);
-        if (exception != NULL) (*env)->Throw(env, exception);
+        if (!(*env)->ExceptionCheck(env)) (*env)->Throw(env, exception);
     }
     raft_error_free(error);
 }
@@ -206,7 +208,7 @@ NATIVE(jbyteArray, metrics)(JNIEnv *env, jclass class, jlong server) {
 NATIVE(jbyteArray, secret)(JNIEnv *env, jclass class) {
     char secret[RAFT_SECRET_SIZE] = "";
     TRY(raft_secret_generate(secret, sizeof secret, &error));
-    return copy(env, secret, strlen(secret));
+    return (*env)->ExceptionCheck(env) ? NULL : copy(env, secret, strlen(secret));
 }
 
 NATIVE(jbyteArray, version)(JNIEnv *env, jclass class) {
