@@ -337,14 +337,25 @@ fn cmake_rejects_a_version_with_a_different_abi() {
         ("1.3.1", "1.31", false),
         ("2.1.0", "2.0.5", true),
         ("2.1.0", "1.9", false),
+        ("1.5.0", "1.0...<1.2", false),
+        ("1.2.0", "1.0...<1.2", false),
+        ("1.2.0", "1.0...1.2", true),
+        ("1.1.0", "1.2...1.4", false),
+        ("2.1.0", "1.0...<3", true),
     ] {
-        let script = template.replace("@VERSION@", version) + "message(STATUS \"${PACKAGE_VERSION_COMPATIBLE}\")\n";
-        fs::write(directory.path().join("version.cmake"), script).unwrap();
+        fs::write(directory.path().join("libraft-config-version.cmake"), template.replace("@VERSION@", version))
+            .unwrap();
+        fs::write(directory.path().join("libraft-config.cmake"), "").unwrap();
+        let script = format!(
+            "find_package(libraft {wanted} QUIET NO_DEFAULT_PATH PATHS \"${{CMAKE_CURRENT_LIST_DIR}}\")\n\
+             message(STATUS \"${{libraft_FOUND}}\")\n"
+        );
+        fs::write(directory.path().join("find.cmake"), script).unwrap();
         let mut cmake = Command::new("cmake");
-        cmake.arg(format!("-DPACKAGE_FIND_VERSION={wanted}")).args(["-P", "version.cmake"]);
+        cmake.args(["-P", "find.cmake"]);
         let output = cmake.current_dir(directory.path()).output().unwrap();
         let text = support::expect_success("cmake", &output);
-        assert_eq!(text.trim(), if expected { "-- TRUE" } else { "-- FALSE" }, "{version} for {wanted}");
+        assert_eq!(text.trim(), if expected { "-- 1" } else { "-- 0" }, "{version} for {wanted}");
     }
 }
 
