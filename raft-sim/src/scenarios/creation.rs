@@ -23,11 +23,15 @@ const CREATION: Key<Creation> = Key::new();
 #[derive(Default)]
 pub(crate) struct Creation {
     is_unattended: bool,
+    /// An operator who has recovered a group does not create the cluster again.
+    has_recovered: bool,
 }
 
 impl Extension for Creation {
     fn notify(&mut self, world: &mut World, server: usize, notice: &Notice<'_>) {
-        if matches!(notice, Notice::Moment { moment: Moment::Recovering, .. }) && !self.is_unattended {
+        self.has_recovered |= matches!(notice, Notice::Recovered { .. });
+        let is_starting = matches!(notice, Notice::Moment { moment: Moment::Recovering, .. });
+        if is_starting && !self.is_unattended && !self.has_recovered {
             allow(world, server);
         }
     }
