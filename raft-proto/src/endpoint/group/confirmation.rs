@@ -122,8 +122,8 @@ impl Confirmation {
 }
 
 impl Group {
-    /// Handles a backup's repeated request for a snapshot that includes the entry at `through`. If `is_small` is set, the
-    /// request fails unless the snapshot is likely to be small.
+    /// Handles a backup's repeated request for a snapshot that includes the entry at `through`. If `is_small` is set,
+    /// the request fails unless the snapshot is likely to be small.
     pub(crate) fn hold_snapshot(
         &mut self,
         cx: &mut Context<'_>,
@@ -163,7 +163,7 @@ impl Group {
             Stage::Idle => None,
             Stage::Skipped(verdict) => Some((through, verdict)),
             // The disk cannot take a new snapshot, but the latest one may be recent enough.
-            _ if cx.stall_reason().is_some() => Some((through, self.verdict_without_check())),
+            _ if cx.stall_reason().is_some() => Some((through, self.verdict_without_check(cx))),
             Stage::Asking { .. } if !self.snapshots.can_take(cx, self.confirmation.through) => {
                 self.confirmation.stage = Stage::Asking { asked_at: None };
                 None
@@ -188,24 +188,24 @@ impl Group {
             }
             Stage::CatchingUp { last } => {
                 if cx.common.machine.applied.index >= last {
-                    self.try_confirming_again();
+                    self.try_confirming_again(cx);
                 }
                 None
             }
             Stage::Taken(taken) if !self.snapshots.has_or_takes(cx, taken.index, self.confirmation.is_small) => {
-                self.try_confirming_again();
+                self.try_confirming_again(cx);
                 None
             }
             Stage::Taken(taken) if taken.confirmed_at(cx).is_some() => Some((taken.index, Verdict::Confirmed)),
             Stage::Taken(Taken { digested: Some((_, false)), index, .. }) => {
-                Some((index, self.verdict_without_check()))
+                Some((index, self.verdict_without_check(cx)))
             }
             Stage::Taken(Taken { digested: Some((at, _)), result, index }) if cx.now >= at + patience => match result {
                 Some((result, _)) => {
                     (result <= cx.common.machine.applied.index).then_some((index, Verdict::Unconfirmed))
                 }
                 None => {
-                    self.try_confirming_again();
+                    self.try_confirming_again(cx);
                     None
                 }
             },
@@ -213,17 +213,17 @@ impl Group {
         }
     }
 
-    fn try_confirming_again(&mut self) {
+    fn try_confirming_again(&mut self, cx: &Context<'_>) {
         self.confirmation.attempts += 1;
         self.confirmation.stage = if self.confirmation.attempts < MAX_ATTEMPTS {
             Stage::Asking { asked_at: None }
         } else {
-            Stage::Skipped(self.verdict_without_check())
+            Stage::Skipped(self.verdict_without_check(cx))
         };
     }
 
-    fn verdict_without_check(&self) -> Verdict {
-        if self.digests.are_provided() { Verdict::Unconfirmed } else { Verdict::Unchecked }
+    fn verdict_without_check(&self, cx: &Context<'_>) -> Verdict {
+        if self.digests.may_be_checked(cx) { Verdict::Unconfirmed } else { Verdict::Unchecked }
     }
 
     /// Called right after a batch that ends with a digest request or a check result has been delivered.

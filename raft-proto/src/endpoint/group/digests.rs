@@ -437,9 +437,12 @@ impl Digests {
         cx.common.leader() == Some(cx.me()) && self.declines_checks(cx)
     }
 
-    /// Whether the group's replicas are known to provide digests for checks.
-    pub(super) fn are_provided(&self) -> bool {
-        self.cost.cheap_kind().is_some() || self.latest.as_ref().is_some_and(|it| it.digests().next().is_some())
+    /// Whether the group may be checked: its replicas provide digests, or this server has not found out yet.
+    pub(super) fn may_be_checked(&self, cx: &Context<'_>) -> bool {
+        let is_unknown = self.cost.status().is_none() && !self.declines_checks(cx);
+        is_unknown
+            || self.cost.cheap_kind().is_some()
+            || self.latest.as_ref().is_some_and(|it| it.digests().next().is_some())
     }
 
     /// Handles the timing of a digest. `snapshot` is the index of the latest snapshot. Returns whether default checks

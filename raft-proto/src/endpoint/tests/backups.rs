@@ -1,8 +1,8 @@
 //! Tests for taking a backup from running servers, and for restoring it.
 
 use super::*;
-use crate::client::OperatorRequest;
 use crate::client::backup::{Answers, Backup, IncompleteBackup, Plan, Query, Step};
+use crate::client::{OperatorAnswer, OperatorRequest};
 use crate::endpoint::{BackupReader, BackupReport};
 use crate::offline::{Restore, RestoreRequest};
 use crate::types::{FileName, Format, WallTime};
@@ -590,4 +590,23 @@ fn a_state_that_outgrows_the_memory_is_stored_after_all() {
     for group in cluster.group_ids() {
         assert!(cluster.endpoint(1).shared.log.storage.snapshot(group).is_some());
     }
+}
+
+#[test]
+fn a_member_that_has_not_seen_a_check_yet_does_not_vouch_for_its_state() {
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.default_consistency_checks = true);
+    cluster.advance(2_000);
+    (1..=3).for_each(|id| cluster.kill(id));
+    cluster.start(1);
+
+    let requests = vec![(GROUP, OperatorRequest::HoldSnapshot { through: 1 })];
+    let query = Query { address: "host:1".into(), server: None, requests, timeout: TIMEOUT };
+    let is_unconfirmed = (0..200).find_map(|_| {
+        cluster.advance(100);
+        match cluster.execute_query(query.clone()).unwrap()[0] {
+            OperatorAnswer::Held { is_unconfirmed, .. } => Some(is_unconfirmed),
+            _ => None,
+        }
+    });
+    assert_eq!(is_unconfirmed, Some(true));
 }
