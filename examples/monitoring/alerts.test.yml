@@ -37,10 +37,10 @@ tests:
       - {series: 'raft_log_bytes{job="ill"}', values: 3000000000x30}
       - {series: 'raft_client_refused_calls_total{job="well"}', values: 0x17 5x12}
       - {series: 'raft_client_refused_calls_total{job="ill"}', values: 0+5x30}
-      - {series: 'raft_certificate_expiry_timestamp_seconds{job="well"}', values: 2000000x30}
-      - {series: 'raft_certificate_expiry_timestamp_seconds{job="ill"}', values: 1000000x30}
-      - {series: 'raft_client_credentials_expiry_timestamp_seconds{job="well"}', values: 2000000x30}
-      - {series: 'raft_client_credentials_expiry_timestamp_seconds{job="ill"}', values: 1000000x30}
+      - {series: 'raft_certificate_due_timestamp_seconds{job="well"}', values: 2000000x30}
+      - {series: 'raft_certificate_due_timestamp_seconds{job="ill"}', values: 60x30}
+      - {series: 'raft_client_credentials_due_timestamp_seconds{job="well"}', values: 2000000x30}
+      - {series: 'raft_client_credentials_due_timestamp_seconds{job="ill"}', values: 60x30}
       - {series: 'raft_coordination_state_bytes{job="well"}', values: 70x30}
       - {series: 'raft_coordination_state_limit_bytes{job="well"}', values: 100x30}
       - {series: 'raft_coordination_state_bytes{job="ill"}', values: 90x30}

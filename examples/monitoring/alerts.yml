@@ -76,15 +76,15 @@ groups:
         annotations:
           summary: Server {{ $labels.server }} is overloaded by clients. Reduce the load or raise max_client_bytes.
       - alert: RaftCertificateExpires
-        expr: raft_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: raft_certificate_due_timestamp_seconds < time()
         labels: {severity: warning}
         annotations:
-          summary: A certificate on server {{ $labels.server }} expires within 14 days. Replace its files.
+          summary: A certificate on server {{ $labels.server }} expires soon. Replace its files.
       - alert: RaftClientCredentialsExpire
-        expr: raft_client_credentials_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: raft_client_credentials_due_timestamp_seconds < time()
         labels: {severity: warning}
         annotations:
-          summary: The credentials of a client of server {{ $labels.server }} expire within 14 days. Check `raftctl events` for its name.
+          summary: The credentials of a client of server {{ $labels.server }} expire soon. Check `raftctl events` for its name.
       - alert: RaftCoordinationNearlyFull
         expr: raft_coordination_state_bytes > 0.8 * raft_coordination_state_limit_bytes
         for: 5m

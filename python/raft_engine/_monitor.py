@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from typing import Any
 
+from . import _native
 from ._log import report_unraisable
 from .errors import ConfigError, OpenError, RaftError
 from .server import Node
@@ -36,12 +37,13 @@ class Monitor(socketserver.ThreadingTCPServer):
         self.application_metrics: Callable[[], str] = lambda: ""
         self._connections: set[Any] = set()
 
-        host, _, port = address.rpartition(":")
-        if not host or not port.isdecimal() or int(port) > 65535:
-            raise ConfigError(f"the HTTP address must be HOST:PORT, such as 127.0.0.1:9100, but got {address!r}")
+        try:
+            host, port = _native.parse_listen_address(address)
+        except ValueError as form:
+            raise ConfigError(f"the HTTP address must be {form}, but got {address!r}") from None
         self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
-            super().__init__((host.strip("[]"), int(port)), _Handler)
+            super().__init__((host, port), _Handler)
         except OSError as error:
             raise OpenError(f"cannot listen for HTTP requests on {address}: {error}") from None
 

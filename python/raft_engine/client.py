@@ -17,6 +17,7 @@ from ._edge.calls import Bytes, Call, propose_call, query_call
 from ._edge.requester import Requester
 from ._edge.requests import Proposer, failure
 from ._edge.rows import consistency_row
+from ._edge.settings import to_pairs
 from ._process import ProcessLocal, refuse_greenlets
 from .config import Settings
 from .machine import StateMachine
@@ -196,7 +197,7 @@ class Client(ProcessLocal):
         refuse_greenlets()
         if isinstance(addresses, str):
             raise TypeError("addresses must be a list, not a str")
-        pairs = [(key, str(value)) for key, value in (settings or {}).items()]
+        pairs = to_pairs(settings)
         self._connection = _Connection(_native.Client.connect(cluster, list(addresses), pairs))
 
     @property
@@ -216,7 +217,7 @@ class Client(ProcessLocal):
     def credentials_expiry(self) -> int | None:
         """When the credentials expire, in seconds since the Unix epoch, or None if they never do.
 
-        Reads the credential files, so the value reflects a renewal. During the last two weeks, a client that is in use
+        Reads the credential files, so the value reflects a renewal. Shortly before they expire, a client that is in use
         also logs a daily warning to the `raft_engine` logger.
         """
         return self._connection.native.credentials_expiry()

@@ -12,7 +12,10 @@ from .types import BackupSource, GroupSettings, Member
 __all__ = ["Config", "Settings"]
 
 Settings = Mapping[str, str | int]
-"""Engine settings by name. See `Config` for the common ones. The error for an unknown name lists all valid names."""
+"""Engine settings by name, in which `True` and `False` stand for `on` and `off`. See `Config` for the common ones.
+
+The error for an unknown name lists all valid names.
+"""
 
 
 def to_members(given: Mapping[int, str] | Iterable[Member]) -> tuple[Member, ...]:

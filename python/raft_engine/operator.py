@@ -16,6 +16,7 @@ from . import _native
 from ._described import EngineStatus, GroupSummary
 from ._edge.bridge import refuse_in_callback
 from ._edge.rows import change_row, check_of, status_of
+from ._edge.settings import to_pairs
 from .config import Settings
 from .types import ConsistencyCheck, GroupStatus, MemberChange, MemberHealth, Role
 
@@ -56,7 +57,7 @@ class Operator:
             timeout: The timeout, in seconds, for methods that do not have a `timeout` argument.
         """
         refuse_in_callback("Operator")
-        pairs = [(key, str(value)) for key, value in (settings or {}).items()]
+        pairs = to_pairs(settings)
         self._native = _native.Operator.connect(address, cluster, pairs, timeout)
         self._address = address
         self._timeout = timeout
@@ -129,4 +130,4 @@ class Operator:
 
         Raises `InvalidRequestError` if the server rejects a setting.
         """
-        self._native.set([(key, str(value)) for key, value in settings.items()], self._timeout)
+        self._native.set(to_pairs(settings), self._timeout)

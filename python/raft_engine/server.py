@@ -19,6 +19,7 @@ from ._edge.methods import overrides, refuse_lazy_methods, refuse_unrestorable_s
 from ._edge.requester import Requester
 from ._edge.requests import running_loop
 from ._edge.rows import start_row
+from ._edge.settings import to_pairs
 from ._log import report_unraisable, write_log
 from ._process import ProcessLocal, refuse_greenlets
 from ._recovery import abandonment, wait_until_applied
@@ -106,7 +107,7 @@ class Server(ProcessLocal):
             OpenError: The data directory, log or address cannot be used.
         """
         refuse_greenlets()
-        values = {key: str(value) for key, value in (settings or {}).items()}
+        values = dict(to_pairs(settings))
         usual = "host" if values.get("callback_threads", "1") == "1" else "threaded"
         if (dispatch := values.pop("dispatch", usual)) not in ("host", "threaded"):
             raise ConfigError(f"dispatch must be host or threaded, not {dispatch!r}")
@@ -265,7 +266,7 @@ class Server(ProcessLocal):
 
         Raises `ConfigError` if a setting is invalid or requires a restart. The message explains why.
         """
-        self._native.set([(key, str(value)) for key, value in settings.items()])
+        self._native.set(to_pairs(settings))
 
     def close(self) -> None:
         """Close the server, completing every pending request and releasing its threads and file descriptors.

@@ -64,7 +64,7 @@ mod _native {
     #[pymodule_export]
     use crate::reply::{Reply, resolve};
     #[pymodule_export]
-    use crate::server::{Server, generate_secret};
+    use crate::server::{Server, generate_secret, parse_listen_address};
     #[pymodule_export]
     use crate::session::Session;
     #[pymodule_export]

@@ -181,6 +181,14 @@ pub(crate) fn generate_secret() -> PyResult<String> {
     Ok(raft_engine::generate_secret()?)
 }
 
+/// Returns the host and port of an address to listen on. Raises `ValueError` with the form that is expected.
+#[pyfunction]
+pub(crate) fn parse_listen_address(text: &str) -> PyResult<(String, u16)> {
+    let address =
+        raft_engine::service::Address::parse_to_listen(text).map_err(pyo3::exceptions::PyValueError::new_err)?;
+    Ok((address.ip().map_or_else(|| address.host().into(), |ip| ip.to_string()), address.port()))
+}
+
 impl Drop for Server {
     fn drop(&mut self) {
         if self.process.is_forked() {

@@ -142,12 +142,16 @@ def test_restricted_credentials_are_enforced_and_their_expiry_is_reported(cluste
     web = connect(cluster, leader, credentials_file=credentials(cluster, "web", groups=[1], valid_for=3600))
     web.propose(b"a", SECONDS)
     assert web.credentials_expiry is not None
-    assert "this client's credentials expire in" in caplog.text
+    assert "credentials expire" not in caplog.text
 
     other = connect(cluster, leader, credentials_file=credentials(cluster, "other", groups=[2]))
     assert other.credentials_expiry is None
     with pytest.raises(raft_engine.AuthError, match="do not cover group 1"):
         other.propose(b"b", SECONDS)
+
+    brief = connect(cluster, leader, credentials_file=credentials(cluster, "brief", valid_for=1))
+    until(lambda: brief.propose_submit(b"a", SECONDS).exception(), "the credentials to expire")
+    until(lambda: "this client's credentials" in caplog.text, "the warning")
 
     for wrong in [{"groups": []}, {"valid_for": 0}, {"valid_for": -1}]:
         with pytest.raises(raft_engine.ConfigError):

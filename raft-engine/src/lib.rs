@@ -303,7 +303,7 @@ pub mod service {
     pub use crate::os::sys::{boot_time, spawn, wrap_threads};
     #[doc(inline)]
     pub use raft_proto::codec::{CodecError, decode_own as decode, encode, encode_into};
-    pub use raft_proto::types::truncated;
+    pub use raft_proto::types::{Address, truncated};
 }
 
 /// Inspecting a data directory, reading its log, and recovering a group from quorum loss or to an earlier point.

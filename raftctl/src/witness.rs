@@ -150,6 +150,13 @@ fn read(file: &Path, output: Output) -> Result<Config, String> {
         (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     {
         let (name, value) = line.split_once('=').ok_or(format!("line {number}: expected NAME=VALUE"))?;
+        // Either could also be part of a path or a name, and a guess could make the witness start empty.
+        if value.contains(" #") || value.contains("\t#") {
+            return Err(format!("line {number}: a comment must be on a line of its own"));
+        }
+        if value.trim_start().starts_with(['"', '\'']) {
+            return Err(format!("line {number}: write the value without quotes"));
+        }
         if let Some((first, ..)) = settings.iter().find(|(_, known, _)| *known == name.trim()) {
             return Err(format!("lines {first} and {number} specify the same setting; remove one"));
         }

@@ -13,6 +13,7 @@ from typing import Any
 from .. import _native
 from .._edge.deadline import Deadline
 from .._edge.rows import start_row
+from .._edge.settings import to_pairs
 from .._log import write_log
 from .._process import ProcessLocal, refuse_greenlets
 from ..config import Config, Settings
@@ -64,7 +65,7 @@ class Kv(ProcessLocal):
 
         members: Any = config.members  # `Config` has converted this to a tuple of `Member`.
         start = start_row(members, config.group_settings, config.join, config.adopt, config.restore)
-        pairs = _setting_pairs(config.settings)
+        pairs = to_pairs(config.settings)
         own = [pair for pair in pairs if pair[0] in ("state_bytes", "max_ttl_ms")]
         engine = [pair for pair in pairs if pair not in own]
 
@@ -88,7 +89,7 @@ class Kv(ProcessLocal):
         """
         if isinstance(addresses, str):
             raise TypeError("addresses must be a list, not a str")
-        return cls(_native.Kv.connect(cluster, list(addresses), _setting_pairs(settings or {})))
+        return cls(_native.Kv.connect(cluster, list(addresses), to_pairs(settings or {})))
 
     # ---- Keys ----
 
@@ -300,10 +301,6 @@ def _close(process: int, native: _native.Kv, member: _Member | None) -> None:
 def _release_quietly(lock: Lease) -> None:
     with contextlib.suppress(RequestError):
         lock.release()
-
-
-def _setting_pairs(settings: Settings) -> list[tuple[str, str]]:
-    return [(key, str(value)) for key, value in settings.items()]
 
 
 def _condition(key: str, revision: int | None) -> tuple[Op, ...]:

@@ -1,12 +1,13 @@
 //! Binds a server's peer port and client port.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use mio::Registry;
 use mio::net::TcpListener;
+use raft_proto::types::Address;
 
 use crate::config::ConfigError;
 use crate::error::OpenError;
@@ -43,7 +44,9 @@ impl Listener {
     ) -> Result<Self, OpenError> {
         let failed = |message: String| OpenError::Listen { address: named.into(), message };
         let mut message = "the host name does not resolve to any address".to_owned();
-        for address in named.to_socket_addrs().map_err(|error| failed(error.to_string()))? {
+        let named = Address::parse_to_listen(named).map_err(|expected| failed(format!("expected {expected}")))?;
+        for address in named.as_str().to_socket_addrs().map_err(|error| failed(error.to_string()))? {
+            let address = reachable(named, address, loaded.is_some() || plaintext == Plaintext::Anywhere);
             if loaded.is_none() && !plaintext.allows(&address) {
                 return Err(unencrypted(address, port).into());
             }
@@ -55,8 +58,7 @@ impl Listener {
                     let backlog = if port == Port::Clients { CLIENT_BACKLOG } else { SERVER_BACKLOG };
                     let _ = rustix::net::listen(&listener, backlog);
 
-                    let named_address =
-                        format!("{}:{}", named.rsplit_once(':').map_or(named, |(host, _)| host), address.port());
+                    let named_address = format!("{}:{}", named.host(), address.port());
                     let (listener, credentials) = (Unshared::new(listener), loaded.map(Loaded::credentials));
                     return Ok(Self { listener, address, named_address, credentials, plaintext });
                 }
@@ -83,6 +85,13 @@ impl Listener {
         Sockets::new(registry, Some(self.listener), resolver, limits, security)
             .map_err(OpenError::system("polling the listener"))
     }
+}
+
+/// Returns where to listen for a name that has resolved to `resolved`. Debian resolves a machine's own name to
+/// 127.0.1.1, which the other machines, to which that name means this one, could not connect to.
+fn reachable(named: Address<'_>, resolved: SocketAddr, serves_network: bool) -> SocketAddr {
+    let is_own_name = named.ip().is_none() && resolved.ip() == Ipv4Addr::new(127, 0, 1, 1);
+    if is_own_name && serves_network { (Ipv4Addr::UNSPECIFIED, resolved.port()).into() } else { resolved }
 }
 
 fn unencrypted(address: SocketAddr, port: Port) -> ConfigError {
@@ -135,6 +144,20 @@ mod tests {
         speaking.write_all(b"x").unwrap();
         while accept() != speaking.local_addr().ok() {
             assert!(begun.elapsed() < TIMEOUT);
+        }
+    }
+
+    #[test]
+    fn a_server_for_the_network_is_reachable_at_its_own_host_name() {
+        for (named, resolved, serves_network, expected) in [
+            ("db1:7", "127.0.1.1:7", true, "0.0.0.0:7"),
+            ("db1:7", "127.0.1.1:7", false, "127.0.1.1:7"),
+            ("127.0.1.1:7", "127.0.1.1:7", true, "127.0.1.1:7"),
+            ("localhost:7", "127.0.0.1:7", true, "127.0.0.1:7"),
+            ("db1:7", "10.0.0.1:7", true, "10.0.0.1:7"),
+        ] {
+            let address = reachable(Address::parse(named).unwrap(), resolved.parse().unwrap(), serves_network);
+            assert_eq!(address.to_string(), expected, "{named}");
         }
     }
 }

@@ -26,7 +26,7 @@ use crate::monitoring::status::ServerStatus;
 use crate::net::ports::{AT_CLIENT_PORT, Port, Ports};
 use crate::net::resolve::Resolver;
 use crate::net::sockets::{Limits, user_timeout};
-use crate::net::tls::{Loaded, Sources, Watch};
+use crate::net::tls::{Loaded, Sources, Validity, Watch};
 use crate::os::clock::Clock;
 use crate::os::sync::{Condvar, Mutex, lock, wait};
 use crate::os::sys;
@@ -521,8 +521,10 @@ fn assemble(
         engine: endpoint.server_status(),
         listen,
         client_listen,
-        certificates: sockets.certificates(),
+        certificates: sockets.certificates(Validity::end),
+        certificates_due: sockets.certificates(Validity::due),
         client_credentials_expiry: None,
+        client_credentials_due: None,
         history_bytes: 0,
         history_age: Duration::ZERO,
         log_mode: disk.log.mode_name(),

@@ -1,8 +1,7 @@
 //! Client configuration: addresses and credentials.
 
 use raft_proto::client::Options;
-use raft_proto::endpoint::MemberSpec;
-use raft_proto::types::{ClientName, GroupId, Subject};
+use raft_proto::types::{Address, ClientName, GroupId, Subject};
 
 use crate::config::{ConfigError, bad, check_encryption, cluster_id, path, set_encryption};
 use crate::monitoring::history::Log;
@@ -22,7 +21,7 @@ pub struct ClientConfig {
     pub addresses: Vec<String>,
     /// The group to connect to. Defaults to 1.
     pub group: GroupId,
-    /// Receives a warning once a day while the client is in use and its credentials expire within two weeks. The
+    /// Receives a warning once a day while the client is in use and its credentials are about to expire. The
     /// function must not call the client.
     pub log: Option<Log>,
     name: Option<ClientName>,
@@ -98,12 +97,14 @@ impl ClientConfig {
     /// Validates the settings and returns the options for the protocol layer.
     pub(super) fn options(&self) -> Result<Options, ConfigError> {
         check_encryption(&self.sources, self.plaintext)?;
-        if self.addresses.is_empty() || self.addresses.iter().any(|address| MemberSpec::check_address(address).is_err())
-        {
-            let message = "a client needs the `client_listen` address of at least one member, as HOST:PORT".into();
-            return Err(ConfigError::Conflict { message });
+        let refuse = |form| ConfigError::Conflict {
+            message: format!("a client needs the `client_listen` address of at least one member, as {form}"),
+        };
+        let contacts = self.addresses.iter().map(|text| Ok(Address::parse(text).map_err(refuse)?.as_str().to_owned()));
+        let mut contacts = contacts.collect::<Result<Vec<_>, ConfigError>>()?;
+        if contacts.is_empty() {
+            return Err(refuse("HOST:PORT"));
         }
-        let mut contacts = self.addresses.clone();
         contacts.dedup();
         Ok(Options { cluster: cluster_id(&self.cluster)?, group: self.group, name: self.name, contacts })
     }

@@ -13,7 +13,7 @@ use crate::net::sockets::Sockets;
 use crate::net::tls::{Credentials, Loaded};
 use crate::os::clock::Clock;
 
-/// The interval between expiry checks, and therefore between warnings.
+/// The longest interval between expiry checks, which is also the interval between warnings.
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn read(config: &ClientConfig) -> Result<Option<Arc<Credentials>>, OpenError> {
@@ -41,19 +41,24 @@ impl Expiry {
     /// Logs a warning if a check is due and the credentials expire soon.
     pub(super) fn check(&mut self, now: Time, config: &ClientConfig, sockets: &mut Sockets) {
         let Some(log) = config.log.as_ref().filter(|_| now >= self.check_at) else { return };
-        self.check_at = now + CHECK_INTERVAL;
-
         reload(config, sockets);
-        if let Some(message) = self.describe_within(Restrictions::WARN_BEFORE, sockets) {
+        let (due, (_, time)) = (sockets.validity().due(), self.clock.wall());
+        let left = due.map(|due| wall_time(due).since(time)).filter(|left| !left.is_zero());
+        self.check_at = now + left.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL);
+
+        if let Some(message) = self.describe_from(due, sockets) {
             log.record(&HostEvent::Warning { group: None, message }, LogLevel::Warning);
         }
     }
 
-    /// Returns a message for the user if the credentials expire within `period`, or have already expired.
-    pub(super) fn describe_within(&self, period: Duration, sockets: &Sockets) -> Option<String> {
-        let expires_at = WallTime(0) + Duration::from_secs(sockets.certificate_end()?);
-        let (_, time) = self.clock.wall();
-        (expires_at <= time + period)
+    /// Describes the expiry of the credentials if the time `from` has come, in seconds since the Unix epoch.
+    pub(super) fn describe_from(&self, from: Option<u64>, sockets: &Sockets) -> Option<String> {
+        let (expires_at, (_, time)) = (wall_time(sockets.validity().end()?), self.clock.wall());
+        (wall_time(from?) <= time)
             .then(|| format!("this client's credentials {}", Restrictions::describe_expiry(expires_at, time)))
     }
+}
+
+fn wall_time(seconds: u64) -> WallTime {
+    WallTime(0) + Duration::from_secs(seconds)
 }

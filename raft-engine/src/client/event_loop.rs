@@ -530,7 +530,7 @@ impl State {
     pub(super) fn credentials_expiry(&mut self) -> Option<u64> {
         let sockets = self.sockets.as_mut()?;
         credentials::reload(&self.config, sockets);
-        sockets.certificate_end()
+        sockets.validity().end()
     }
 
     fn exchange(&mut self, now: Time) {
@@ -545,12 +545,12 @@ impl State {
                     Event::Closed { connection, refused } => {
                         let (is_final, text) = sockets.why_closed(connection, refused);
                         // If the member's clock and this one agree on the expiry, asking other members is pointless.
-                        match expiry.describe_within(Duration::ZERO, sockets).filter(|_| is_final) {
+                        match expiry.describe_from(sockets.validity().end(), sockets).filter(|_| is_final) {
                             Some(text) => client.denied(now, connection, &text),
                             None => client.closed(now, connection, is_final, &text),
                         }
                     }
-                    Event::Untrusted { .. } => {}
+                    Event::DialFailed { .. } | Event::Untrusted { .. } => {}
                     _ => unreachable!("sockets without a listener do not produce other events"),
                 }
             }

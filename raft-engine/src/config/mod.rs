@@ -9,7 +9,7 @@ mod table;
 use std::path::PathBuf;
 
 use raft_proto::endpoint::Settings;
-use raft_proto::types::{ClusterId, Entry, LogLevel, ServerId, Subject, is_plain};
+use raft_proto::types::{Address, ClusterId, Entry, LogLevel, ServerId, Subject};
 
 use crate::monitoring::history::Log;
 use crate::net::plaintext::Plaintext;
@@ -155,7 +155,7 @@ impl Config {
             log_level: LogLevel::Info,
             sources: Sources::default(),
             client_listen: None,
-            client_sources: Sources::default(),
+            client_sources: Sources::of_client_port(),
             client_plaintext: Plaintext::default(),
         }
     }
@@ -217,8 +217,10 @@ impl Config {
         }
 
         match (key, key.strip_prefix("client_").filter(|_| CLIENT_PORT.contains(&key))) {
-            ("client_listen", _) if is_address(value) => self.client_listen = Some(value.into()),
-            ("client_listen", _) => return Err(bad(key, "HOST:PORT")),
+            ("client_listen", _) => {
+                let address = Address::parse_to_listen(value).map_err(|expected| bad(key, expected))?;
+                self.client_listen = Some(address.as_str().into());
+            }
             ("client_plaintext", _) if value == "migrate" => return Err(bad(key, "loopback or anywhere")),
             (_, Some(key)) => set_encryption(&mut self.client_sources, &mut self.client_plaintext, key, value)
                 .map_err(at_client_port)?,
@@ -231,10 +233,8 @@ impl Config {
         let Some(id) = key.strip_prefix("peer.").and_then(|id| id.parse().ok()).filter(|&id| id != 0) else {
             return set_encryption(&mut self.sources, &mut self.plaintext, key, value);
         };
-        if !is_address(value) {
-            return Err(bad(key, "HOST:PORT"));
-        }
-        self.settings.peer_addresses.insert(ServerId(id), value.into());
+        let address = Address::parse(value).map_err(|expected| bad(key, expected))?;
+        self.settings.peer_addresses.insert(ServerId(id), address.as_str().into());
         Ok(())
     }
 
@@ -254,8 +254,8 @@ impl Config {
         if self.id != 0 && (settings.name.is_some() || !settings.initial_members.is_empty()) {
             return conflict("`name` and `initial_members` require id=auto".into());
         }
-        if !is_address(&self.listen) {
-            return conflict("the address to listen on is not valid: expected HOST:PORT".into());
+        if let Err(expected) = Address::parse_to_listen(&self.listen) {
+            return conflict(format!("the address to listen on is not valid: expected {expected}"));
         }
 
         if settings.heartbeat_interval.is_zero() || settings.election_timeout < 3 * settings.heartbeat_interval {
@@ -438,11 +438,14 @@ pub(crate) fn check_encryption(sources: &Sources, plaintext: Plaintext) -> Resul
 }
 
 /// Returns the absolute path of a credential file. The path must be absolute because the file is reloaded whenever it
-/// changes, possibly from a different working directory. A value that looks like a secret is rejected, because paths
-/// appear in errors and events.
+/// changes, possibly from a different working directory. A value that looks like a secret is rejected unless that file
+/// exists, because paths appear in errors and events.
 pub(crate) fn path(key: &str, value: &str) -> Result<PathBuf, ConfigError> {
     let expected = "the path of a file, not its contents";
-    std::path::absolute(value).ok().filter(|_| !may_hold_secret(value)).ok_or_else(|| bad(key, expected))
+    std::path::absolute(value)
+        .ok()
+        .filter(|path| !may_hold_secret(value) || path.exists())
+        .ok_or_else(|| bad(key, expected))
 }
 
 pub(crate) fn bad(key: &str, expected: &'static str) -> ConfigError {
@@ -451,12 +454,6 @@ pub(crate) fn bad(key: &str, expected: &'static str) -> ConfigError {
 
 fn unknown(key: &str) -> ConfigError {
     ConfigError::UnknownKey { key: if may_hold_secret(key) { "(not shown)" } else { key }.into() }
-}
-
-/// Whether this has the form `host:port` (`[v6]:port`).
-fn is_address(address: &str) -> bool {
-    let parts = address.rsplit_once(':');
-    parts.is_some_and(|(host, port)| !host.is_empty() && is_plain(host) && port.parse::<u16>().is_ok())
 }
 
 pub(crate) fn default_settings() -> Settings {
@@ -476,6 +473,30 @@ mod tests {
 
     fn config() -> Config {
         Config::new("cluster", 1, "data", "127.0.0.1:0")
+    }
+
+    #[test]
+    fn an_existing_file_is_not_mistaken_for_a_secret() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("TestClusterSurvivesRotationOfTheSecret1234567890");
+        assert!(path("secret_file", file.to_str().unwrap()).is_err());
+        std::fs::write(&file, "").unwrap();
+        assert_eq!(path("secret_file", file.to_str().unwrap()), Ok(file));
+    }
+
+    #[test]
+    fn every_address_setting_trims_spaces_and_refuses_a_url() {
+        let mut config = config();
+        for key in ["client_listen", "client_address", "peer.2"] {
+            config.set(key, " a:1 ").unwrap();
+            assert!(config.set(key, "tcp://a:1").unwrap_err().to_string().contains("without a scheme"), "{key}");
+        }
+        config.set("initial_members", "b = a:1 , c=a:2").unwrap();
+        assert!(config.set("initial_members", "b=tcp://a:1").is_err());
+
+        let Config { client_listen, settings, .. } = config;
+        let (peer, member) = (&settings.peer_addresses[&ServerId(2)], &settings.initial_members[0].address);
+        assert_eq!([&client_listen.unwrap(), &settings.client_address.unwrap(), peer, member], ["a:1"; 4]);
     }
 
     #[test]

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use raft_proto::endpoint::InitialMember;
 use raft_proto::types::{
-    ClientName, GroupId, LogLevel, MAX_REVISION_FLOOR, OnDivergence, Readmission, ServerName, Version,
+    Address, ClientName, GroupId, LogLevel, MAX_REVISION_FLOOR, OnDivergence, Readmission, ServerName, Version,
 };
 
-use super::{CLIENT_PORT, Config, ENCRYPTION, is_address};
+use super::{CLIENT_PORT, Config, ENCRYPTION};
 use crate::net::tls::may_hold_secret;
 
 const YEAR_MS: u64 = 366 * 86_400_000;
@@ -147,8 +147,7 @@ impl Field<'_> {
                     .filter(|number| (1..=1 << 18).contains(number))
                     .ok_or("a whole number from 1 to 262144")?
             }
-            Self::Address(address) if is_address(value) => *address = Some(value.into()),
-            Self::Address(_) => return Err("HOST:PORT"),
+            Self::Address(address) => *address = Some(Address::parse(value)?.as_str().into()),
             Self::NumberOrAuto(number) if value == "auto" => *number = 0,
             Self::NumberOrAuto(number) => *number = positive(value).or(Err("auto, or a whole number above 0"))?,
             Self::Name(name) => *name = Some(server_name(value).ok_or(ServerName::FORM)?),
@@ -248,7 +247,7 @@ fn client_name(text: &str) -> Option<ClientName> {
 fn initial_member(text: &str) -> Option<InitialMember> {
     let (name, rest) = text.split_once('=')?;
     let (address, metadata) = rest.split_once('/').unwrap_or((rest, ""));
-    is_address(address).then_some(InitialMember::new(server_name(name)?, address.into(), metadata.into()))
+    Some(InitialMember::new(server_name(name.trim())?, Address::parse(address).ok()?.as_str().into(), metadata.into()))
 }
 
 fn member_text(member: &InitialMember) -> String {

@@ -298,17 +298,42 @@ impl fmt::Display for Metrics {
             clients.evicted_sessions,
         )?;
 
-        page.head("certificate_expiry_timestamp_seconds", "gauge", "Expiry time of the port's certificate.")?;
-        for (port, expiry) in [("servers", server.certificates.servers), ("clients", server.certificates.clients)] {
-            if let Some(expiry) = expiry {
-                page.line("certificate_expiry_timestamp_seconds", &format!("port=\"{port}\""), expiry)?;
+        for (name, help, times) in [
+            (
+                "certificate_expiry_timestamp_seconds",
+                "Expiry time of the port's certificate chain.",
+                server.certificates,
+            ),
+            (
+                "certificate_due_timestamp_seconds",
+                "When the port's certificate chain must be renewed.",
+                server.certificates_due,
+            ),
+        ] {
+            page.head(name, "gauge", help)?;
+            for (port, time) in [("servers", times.servers), ("clients", times.clients)] {
+                if let Some(time) = time {
+                    page.line(name, &format!("port=\"{port}\""), time)?;
+                }
             }
         }
 
-        let name = "client_credentials_expiry_timestamp_seconds";
-        page.head(name, "gauge", "Earliest expiry time among the credentials of the connected clients.")?;
-        if let Some(expiry) = server.client_credentials_expiry {
-            page.line(name, "", expiry)?;
+        for (name, help, time) in [
+            (
+                "client_credentials_expiry_timestamp_seconds",
+                "Earliest expiry time among the credentials of the connected clients.",
+                server.client_credentials_expiry,
+            ),
+            (
+                "client_credentials_due_timestamp_seconds",
+                "When the credentials of a connected client must first be renewed.",
+                server.client_credentials_due,
+            ),
+        ] {
+            page.head(name, "gauge", help)?;
+            if let Some(time) = time {
+                page.line(name, "", time)?;
+            }
         }
 
         page.head("log_sync_seconds", "histogram", "Time to complete a durable log write.")?;

@@ -18,6 +18,10 @@ pub struct ServerStatus {
     pub client_listen: Option<SocketAddr>,
     /// The expiry time of each port's certificate, in seconds since the Unix epoch.
     pub certificates: Certificates<u64>,
+    /// When each port's certificate is overdue for renewal, in seconds since the Unix epoch.
+    pub certificates_due: Certificates<u64>,
+    /// When the credentials of a connected client are first overdue for renewal, in seconds since the Unix epoch.
+    pub client_credentials_due: Option<u64>,
     /// The earliest expiry time among the credentials of the connected clients, in seconds since the Unix epoch.
     pub client_credentials_expiry: Option<u64>,
     /// The total size of the old segments and snapshots that are retained for point-in-time recovery, in bytes.

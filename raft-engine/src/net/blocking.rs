@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use raft_proto::endpoint::ConnectionId;
-use raft_proto::types::{Subject, Time};
+use raft_proto::types::{Address, Subject, Time};
 use rustix::net::RecvFlags;
 
 use super::resolve::Resolver;
@@ -111,6 +111,7 @@ fn open<T>(
 
 /// Resolves `host:port` on another thread, because the system resolver can block for minutes.
 fn resolve(address: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, Failure> {
+    let address = &*Address::tidy(address).map_err(Failure::Broken)?;
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);
     }

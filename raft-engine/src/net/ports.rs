@@ -5,7 +5,7 @@ use raft_proto::endpoint::{ConnectionId, Event, HostEvent, Settings};
 use raft_proto::types::{Certificates, Time};
 
 use super::sockets::{Limits, Sockets, user_timeout};
-use super::tls::Update;
+use super::tls::{Update, Validity};
 
 /// Selects the peer port or the client port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,12 +96,12 @@ impl Ports {
         }
     }
 
-    /// Returns the certificate expiry times, in seconds since the Unix epoch.
-    pub(crate) fn certificates(&self) -> Certificates<u64> {
-        let mut ends = Certificates::default();
-        ends.servers = self.servers.certificate_end();
-        ends.clients = self.clients.as_deref().and_then(Sockets::certificate_end);
-        ends
+    /// Returns one of the times of each port's certificate chain, in seconds since the Unix epoch.
+    pub(crate) fn certificates(&self, time_of: fn(Validity) -> Option<u64>) -> Certificates<u64> {
+        let mut times = Certificates::default();
+        times.servers = time_of(self.servers.validity());
+        times.clients = self.clients.as_ref().and_then(|sockets| time_of(sockets.validity()));
+        times
     }
 
     pub(crate) fn take_host_events(&mut self) -> Vec<HostEvent> {

@@ -1,8 +1,8 @@
-//! Resolves host names on background threads, because the system resolver can block for minutes. Each thread is started
-//! on first use. Numeric addresses bypass the resolver.
+//! Resolves host names on background threads, because the system resolver can block for minutes. Each lookup has its
+//! own thread, so that a slow name does not delay the others. Numeric addresses bypass the resolver.
 //!
-//! Without encryption, an unknown peer can supply a host name that takes arbitrarily long to resolve. Such names are
-//! resolved on a separate thread so that they cannot delay members.
+//! Without encryption, an unknown peer can supply a host name that takes arbitrarily long to resolve. Such names share
+//! one thread.
 //!
 //! A lookup can outlast the dial that requested it: it takes five seconds if one of two name servers is down. The
 //! lookup therefore continues after the dial has been aborted, and the latest addresses for each name are cached for
@@ -15,11 +15,13 @@ use std::sync::Arc;
 
 use raft_proto::endpoint::ConnectionId;
 
-use crate::os::sync::{Condvar, Mutex, lock, wait};
+use crate::os::sync::{Mutex, lock};
 use crate::os::sys;
 
 /// Maximum number of addresses used per host name.
 const MAX_ADDRESSES: usize = 8;
+/// Maximum number of concurrent lookups for members.
+const MAX_LOOKUPS: usize = 64;
 /// Maximum number of cached host names. Members and unknown peers each have a cache of this size.
 const MAX_NAMES: usize = 256;
 
@@ -42,24 +44,19 @@ pub(crate) struct Resolver {
 
 #[derive(Default)]
 struct Queue {
-    shared: Arc<Shared>,
-    is_started: bool,
+    state: Arc<Mutex<State>>,
     /// The address at which the latest dial of each name started, with the most recently dialed name last.
     first_tried: VecDeque<(String, SocketAddr)>,
 }
 
 #[derive(Default)]
-struct Shared {
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
 struct State {
+    /// The dials that are waiting for a name.
     names: VecDeque<(ConnectionId, String)>,
+    /// The name that each thread is looking up.
+    running: Vec<String>,
     /// Cache of the latest addresses for each name, with the most recently resolved name last.
     last: VecDeque<(String, Vec<SocketAddr>)>,
-    is_closing: bool,
 }
 
 impl Resolver {
@@ -73,26 +70,37 @@ impl Resolver {
 
     /// Looks up `host:port`, and reports the result.
     pub(crate) fn resolve(&mut self, connection: ConnectionId, address: String, is_of_unknown_peer: bool) {
-        let queue = &mut self.queues[usize::from(is_of_unknown_peer)];
-        if !queue.is_started {
-            let (shared, report, look_up) = (queue.shared.clone(), self.report.clone(), self.look_up.clone());
-            // The thread is not joined on close, because a lookup can take minutes and does not use any server
-            // resources.
-            match sys::spawn("raft-resolve", move || shared.run(&*report, &*look_up)) {
-                Ok(_) => queue.is_started = true,
-                Err(error) => {
-                    return (self.report)((connection, Err(format!("cannot start thread raft-resolve: {error}"))));
-                }
-            }
-        }
+        let shared = &self.queues[usize::from(is_of_unknown_peer)].state;
+        let mut state = lock(shared);
+        state.names.push_back((connection, address));
+        let has_room = state.running.len() < if is_of_unknown_peer { 1 } else { MAX_LOOKUPS };
+        let Some(name) = has_room.then(|| state.begin()).flatten() else { return };
+        drop(state);
 
-        lock(&queue.shared.state).names.push_back((connection, address));
-        queue.shared.changed.notify_one();
+        let (state, first, report, look_up) = (shared.clone(), name.clone(), self.report.clone(), self.look_up.clone());
+        // The thread is not joined on close, because a lookup can take minutes and does not use any server resources.
+        let spawned = sys::spawn("raft-resolve", move || {
+            let mut next = Some(first);
+            while let Some(name) = next {
+                let result = look_up(&name).map_err(|error| error.to_string());
+                let mut state = lock(&state);
+                let waiting = state.looked_up(name, &result);
+                next = state.begin();
+                drop(state);
+                waiting.into_iter().for_each(|connection| report((connection, result.clone())));
+            }
+        });
+
+        if let Err(error) = spawned {
+            let result = Err(format!("cannot start thread raft-resolve: {error}"));
+            let waiting = lock(shared).looked_up(name, &result);
+            waiting.into_iter().for_each(|connection| (self.report)((connection, result.clone())));
+        }
     }
 
     /// Returns the cached addresses from the last successful lookup of `host:port`, or an empty list.
     pub(crate) fn last(&self, address: &str, is_of_unknown_peer: bool) -> Vec<SocketAddr> {
-        let state = lock(&self.queues[usize::from(is_of_unknown_peer)].shared.state);
+        let state = lock(&self.queues[usize::from(is_of_unknown_peer)].state);
         state.last.iter().find(|(name, _)| name == address).map(|(_, addresses)| addresses.clone()).unwrap_or_default()
     }
 
@@ -123,39 +131,22 @@ impl Resolver {
     /// Cancels the lookup for a connection, unless it has already started.
     pub(crate) fn cancel(&mut self, connection: ConnectionId) {
         for queue in &self.queues {
-            lock(&queue.shared.state).names.retain(|(waiting, _)| *waiting != connection);
-        }
-    }
-}
-
-impl Shared {
-    fn run(&self, report: &dyn Fn(Resolved), look_up: &dyn Fn(&str) -> io::Result<Vec<SocketAddr>>) {
-        loop {
-            let (connection, address) = {
-                let mut state = lock(&self.state);
-                loop {
-                    if state.is_closing {
-                        return;
-                    }
-                    if let Some(next) = state.names.pop_front() {
-                        break next;
-                    }
-                    state = wait(&self.changed, state, None);
-                }
-            };
-
-            let result = look_up(&address).map_err(|error| format!("{address}: {error}"));
-            let others = lock(&self.state).looked_up(address, &result);
-            for connection in [connection].into_iter().chain(others) {
-                report((connection, result.clone()));
-            }
+            lock(&queue.state).names.retain(|(waiting, _)| *waiting != connection);
         }
     }
 }
 
 impl State {
-    /// Caches a lookup result, and returns the other connections that are waiting for the same name.
+    /// Returns a name that a dial is waiting for and no thread is looking up, and marks it as running.
+    fn begin(&mut self) -> Option<String> {
+        let (_, name) = self.names.iter().find(|(_, name)| !self.running.contains(name))?;
+        self.running.push(name.clone());
+        Some(name.clone())
+    }
+
+    /// Caches a lookup result, and returns the connections that are waiting for it.
     fn looked_up(&mut self, address: String, result: &Result<Vec<SocketAddr>, String>) -> Vec<ConnectionId> {
+        self.running.retain(|name| *name != address);
         let same = self.names.iter().filter(|(_, name)| *name == address).map(|(connection, _)| *connection).collect();
         self.names.retain(|(_, name)| *name != address);
         if let Ok(addresses) = result {
@@ -172,8 +163,7 @@ impl State {
 impl Drop for Resolver {
     fn drop(&mut self) {
         for queue in &self.queues {
-            lock(&queue.shared.state).is_closing = true;
-            queue.shared.changed.notify_one();
+            lock(&queue.state).names.clear();
         }
     }
 }
@@ -188,12 +178,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lookups_for_unknown_peers_do_not_delay_members() {
+    fn a_slow_lookup_does_not_delay_other_members() {
         let (reports, reported) = channel();
         let (release, released) = channel::<()>();
         let released = Mutex::new(released);
         let look_up = move |address: &str| {
-            if address == "slow:1" {
+            if address.starts_with("slow:") {
                 let _ = released.lock().unwrap().recv(); // Returns when the test drops the sender.
             }
             Ok(vec![SocketAddr::from(([127, 0, 0, 1], 1))])
@@ -202,14 +192,19 @@ mod tests {
         let mut resolver = Resolver::with(Arc::new(report), Arc::new(look_up));
         let next = || reported.recv_timeout(Duration::from_secs(30)).unwrap();
 
-        for (connection, address, is_of_unknown_peer) in
-            [(2, "slow:1", true), (4, "unknown:1", true), (6, "unknown:2", true), (8, "member:1", false)]
-        {
+        for (connection, address, is_of_unknown_peer) in [
+            (2, "slow:1", true),
+            (4, "unknown:1", true),
+            (6, "unknown:2", true),
+            (7, "slow:2", false),
+            (8, "member:1", false),
+        ] {
             resolver.resolve(ConnectionId(connection), address.into(), is_of_unknown_peer);
         }
 
         assert_eq!(next(), ConnectionId(8));
         resolver.cancel(ConnectionId(4));
+        resolver.cancel(ConnectionId(7));
         drop(release);
         assert_eq!([next(), next()], [ConnectionId(2), ConnectionId(6)]);
     }

@@ -51,6 +51,9 @@ fn visit_answer(answer: &mut OperatorAnswer, fields: &mut impl Fields) {
         fields.field("may_have_old_holders", &mut status.may_have_old_holders);
         fields.field("automatic_checks", &mut status.automatic_checks);
     }
+    if let OperatorAnswer::Health(health) = answer {
+        fields.field("certificates_due", &mut health.certificates_due);
+    }
     if let OperatorAnswer::Held { is_unconfirmed, .. } = answer {
         fields.field("is_unconfirmed", is_unconfirmed);
     }

@@ -7,11 +7,9 @@
 //! Two kinds of groups do not need the operator: one that starts from existing data, and one whose members are all on
 //! the loopback interface. Even for those, a server that has met a cluster that runs without it does not take part.
 
-use core::net::SocketAddr;
-
 use crate::storage::{Recovered, Storage};
 use crate::stored::Omissions;
-use crate::types::{GroupId, Time};
+use crate::types::{Address, GroupId, Time};
 
 const EMPTY: &str = "this server's data directory is empty, so it is waiting for the cluster to be created. If the \
     cluster is new, run `raftctl init` once. If it has had data, check that the right directories are in place and \
@@ -117,10 +115,7 @@ impl Creation {
 }
 
 fn is_loopback(address: &str) -> bool {
-    match address.parse::<SocketAddr>() {
-        Ok(address) => address.ip().to_canonical().is_loopback(),
-        Err(_) => address.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost")),
-    }
+    Address::parse(address).is_ok_and(Address::is_loopback)
 }
 
 #[cfg(test)]

@@ -166,6 +166,8 @@ pub enum Event {
     /// A connection closed or a dial failed. `refused` is true if the remote system reported that no process is
     /// listening. Reported once for each connection that the endpoint did not close itself.
     Closed { connection: ConnectionId, refused: bool },
+    /// Why a dial has failed before it reached a server. [`Event::Closed`] follows.
+    DialFailed { connection: ConnectionId, reason: String },
     /// TLS failed on a connection requested by [`Effect::Dial`], typically because one side does not trust the other.
     /// [`Event::Closed`] follows.
     Untrusted { connection: ConnectionId, reason: String },

@@ -55,6 +55,8 @@ pub enum Topic {
     Evaluation(GroupId),
     /// The connection should be encrypted but is not.
     Plaintext,
+    /// The peer's host name cannot be resolved.
+    Lookup,
     /// A voter is missing from the `initial_members` setting.
     InitialMembers,
     /// The process does not have enough file descriptors for a connection.
@@ -85,6 +87,7 @@ impl Topic {
             Self::Refusal
             | Self::Violation
             | Self::Plaintext
+            | Self::Lookup
             | Self::InitialMembers
             | Self::Descriptors
             | Self::Slow

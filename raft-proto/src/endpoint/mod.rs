@@ -154,6 +154,8 @@ pub struct Endpoint {
     revocations: Revocations,
     /// When the server's certificates expire, in seconds since the Unix epoch.
     certificates: Certificates<u64>,
+    /// Likewise, when their renewal is due.
+    certificates_due: Certificates<u64>,
     /// Queued warnings about the directory. The application receives events only after it has started a group.
     warnings: Vec<String>,
     /// Whether this is a witness that has not started its groups yet.
@@ -274,6 +276,7 @@ impl Endpoint {
             clients: Clients::default(),
             revocations: Revocations::new(Storage::revocations(files)?),
             certificates: Certificates::default(),
+            certificates_due: Certificates::default(),
             warnings: truncation.into_iter().collect(),
             is_new_witness,
             bootstraps_no_group: None,
@@ -316,8 +319,8 @@ impl Endpoint {
 
     /// Sets the expiry times of this server's certificates, in seconds since the Unix epoch. Operators see them in the
     /// health report.
-    pub fn set_certificates(&mut self, certificates: Certificates<u64>) {
-        self.certificates = certificates;
+    pub fn set_certificates(&mut self, ends: Certificates<u64>, due: Certificates<u64>) {
+        (self.certificates, self.certificates_due) = (ends, due);
     }
 
     /// Handles one event. Effects accumulate until [`Endpoint::flush`].
@@ -331,6 +334,7 @@ impl Endpoint {
                 self.on_storage_events(now);
             }
             Event::Dialed { connection, authenticated } => self.on_dialed(now, connection, authenticated),
+            Event::DialFailed { connection, reason } => self.shared.peers.note_failure(connection, reason),
             Event::Untrusted { connection, reason } => self.shared.peers.note_rejection(connection, reason),
             Event::Accepted { connection, authenticated } => self.on_accepted(now, connection, authenticated),
             Event::Restricted { connection, restrictions } => self.on_restricted(now, connection, restrictions),

@@ -7,8 +7,8 @@ use crate::raft::Options;
 use crate::storage::HistoryLimits;
 use crate::storage::StorageOptions;
 use crate::types::{
-    ClientName, Configuration, Entry, Format, GroupId, GroupSettings, Member, OnDivergence, Priority, ServerId,
-    ServerName, Version, check_address,
+    Address, ClientName, Configuration, Entry, Format, GroupId, GroupSettings, Member, OnDivergence, Priority,
+    ServerId, ServerName, Version,
 };
 
 /// An initial member of a new group, as specified by the operator.
@@ -43,10 +43,9 @@ impl MemberSpec {
         Self { name: Some(name), ..Self::new(ServerId(0), "") }
     }
 
-    /// Checks that `address` has the form `host:port` and is within the length limit. Does not check that the host
-    /// exists.
+    /// Checks that `address` is an IP address or a DNS name, with a port. Does not check that the host exists.
     pub fn check_address(address: &str) -> Result<(), String> {
-        check_address(address)
+        Address::tidy(address).map(drop)
     }
 
     /// Sets the leadership priority.

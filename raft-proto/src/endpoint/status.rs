@@ -160,16 +160,16 @@ impl Endpoint {
     pub(super) fn health(&self) -> ServerHealth {
         let Shared { now, log, peers, wall_clock: (_, time), .. } = &self.shared;
         let left = |end: Option<u64>| end.map(|end| end as i64 - (time.0 / 1_000_000_000) as i64);
+        let both =
+            |times: Certificates<u64>| Certificates { servers: left(times.servers), clients: left(times.clients) };
         ServerHealth {
             is_disk_full: !log.storage.has_capacity(),
             is_disk_stalled: log.stall_reason().is_some(),
             is_directory_refused: log.storage.is_directory_refused(),
             heard_peers: self.heard_peers(*now),
             links: peers.describe_links(),
-            certificates: Certificates {
-                servers: left(self.certificates.servers),
-                clients: left(self.certificates.clients),
-            },
+            certificates: both(self.certificates),
+            certificates_due: both(self.certificates_due),
             directory_format: log.storage.format(),
         }
     }

@@ -9,19 +9,6 @@ impl Member {
     pub(crate) const MAX_METADATA_BYTES: usize = 1024;
 }
 
-/// Checks that `address` has the form `host:port` and is within the length limit.
-pub(crate) fn check_address(address: &str) -> Result<(), String> {
-    let max = Member::MAX_ADDRESS_BYTES;
-    if address.is_empty() || address.len() > max {
-        return Err(format!("an address must be 1 to {max} bytes long, but this one is {}", address.len()));
-    }
-    let parts = address.rsplit_once(':');
-    let is_address = parts.is_some_and(|(host, port)| {
-        !host.is_empty() && is_plain(host) && port.parse::<u16>().is_ok_and(|port| port > 0)
-    });
-    if is_address { Ok(()) } else { Err(format!("the address {address:?} is not of the form `host:port`")) }
-}
-
 /// Validates a configuration received from another server, including that its addresses are safe to display. The
 /// address check is not part of [`check_configuration`], because configurations already in a log must remain loadable.
 pub(crate) fn check_received_configuration(configuration: &Configuration) -> Result<(), &'static str> {

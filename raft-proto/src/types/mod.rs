@@ -2,6 +2,7 @@
 //!
 //! These types operate only on their own fields and do not depend on any other layer.
 
+mod address;
 mod admission;
 mod configuration;
 mod configuration_checks;
@@ -30,10 +31,11 @@ mod trim;
 mod vacancy;
 mod version;
 
+pub use address::Address;
 pub(crate) use admission::Admission;
 pub(crate) use configuration::nanoseconds;
 pub use configuration::{Change, Configuration, GroupSettings, Member, MemberChange, MemberRole};
-pub(crate) use configuration_checks::{check_address, check_configuration, check_received_configuration};
+pub(crate) use configuration_checks::{check_configuration, check_received_configuration};
 pub use consistency::Consistency;
 pub use digest::{
     AutomaticChecks, CheckResult, ConsistencyCheck, DigestAnswer, Divergence, HostDigest, OnDivergence, StateDigest,

@@ -25,6 +25,9 @@ pub struct ServerHealth {
     /// The remaining validity of the server's certificates in seconds, according to its own clock. Negative if a
     /// certificate has expired.
     pub certificates: Certificates<i64>,
+    /// Likewise, the time until their renewal is due.
+    #[serde(skip)]
+    pub certificates_due: Certificates<i64>,
     /// The format that a release must support to open the data directory. Any group in it may have raised this.
     pub directory_format: Format,
 }

@@ -1,7 +1,5 @@
 //! The limits that a certificate places on a client or operator, in addition to its role.
 
-use std::time::Duration;
-
 use super::{GroupId, WallTime};
 
 /// The groups and the period for which a certificate is valid. The default has no restrictions.
@@ -11,12 +9,11 @@ pub struct Restrictions {
     pub groups: Option<Vec<GroupId>>,
     /// When the certificate, or an intermediate certificate that it depends on, expires.
     pub expires_at: Option<WallTime>,
+    /// From when the application is warned of that.
+    pub due_at: Option<WallTime>,
 }
 
 impl Restrictions {
-    /// How long before credentials expire the application is warned.
-    pub const WARN_BEFORE: Duration = Duration::from_secs(14 * 24 * 3600);
-
     /// Completes a sentence that begins with "the credentials" by saying when they expire and what to do.
     pub fn describe_expiry(expires_at: WallTime, now: WallTime) -> String {
         const REMEDY: &str = "issue new ones with `raftctl credentials` or your own CA, and replace the client's files";

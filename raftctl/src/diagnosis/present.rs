@@ -2,7 +2,7 @@
 
 use raft_engine::operator::{EventKind, EventReport};
 use raft_engine::service::OS_ERROR_MARKER;
-use raft_engine::{Certificates, GroupStatus, ServerId};
+use raft_engine::{GroupStatus, ServerId};
 
 use super::{Finding, command, discard, diverged, joining, latest_event, member, refusals_of, replacement};
 use crate::output::list;
@@ -12,8 +12,6 @@ use crate::survey::{Answer, QueriedServer, Survey, has_leader};
 /// A server is lagging if it is missing an entry older than this. An entry count would be misleading, because in a
 /// quiet group a few entries can represent hours of work.
 const BEHIND_SECONDS: f64 = 3.0;
-/// The remaining certificate lifetime at which the server itself starts to warn.
-const EXPIRES_SOON_SECONDS: i64 = 14 * 24 * 3600;
 
 pub(super) fn finding(survey: &Survey, asked: &QueriedServer, answer: &Answer) -> Option<Finding> {
     let server = RespondingServer { survey, asked, answer, name: asked.name() };
@@ -140,10 +138,13 @@ impl RespondingServer<'_> {
     }
 
     fn check_certificates(&self) -> Option<Finding> {
-        let Certificates { servers, clients, .. } = self.answer.health.certificates;
-        let ports = [(servers, "peer", "tls_certificate"), (clients, "client", "client_tls_certificate")];
-        let ends = ports.into_iter().filter_map(|(left, port, setting)| Some((left?, port, setting)));
-        let (left, port, setting) = ends.min().filter(|(left, ..)| *left < EXPIRES_SOON_SECONDS)?;
+        let (left, due) = (self.answer.health.certificates, self.answer.health.certificates_due);
+        let ports = [
+            (left.servers, due.servers, "peer", "tls_certificate"),
+            (left.clients, due.clients, "client", "client_tls_certificate"),
+        ];
+        let ports = ports.into_iter().filter(|(left, due, ..)| due.or(*left).is_some_and(|seconds| seconds <= 0));
+        let (left, port, setting) = ports.filter_map(|(left, _, port, setting)| Some((left?, port, setting))).min()?;
 
         let (name, when) =
             (&self.name, if left < 0 { "has expired".into() } else { format!("expires in {} hours", left / 3600) });

@@ -119,6 +119,8 @@ fn invalid_settings_file_does_not_start_a_witness() {
         (right.replace("id=3", "id=three"), "the value of `id` is not valid"),
         (format!("{right}listen=a:1"), "lines 5 and 8 specify the same setting"),
         (format!("{right}private"), "line 8: expected NAME=VALUE"),
+        (right.replace("id=3", "id=3  # private"), "a comment must be on a line of its own"),
+        (right.replace("data_dir=", "data_dir=\""), "write the value without quotes"),
         (format!("{right}cache=1"), "line 8: there is no setting `cache`"),
         (format!("{right}client_listen=127.0.0.1:1"), "a witness does not serve clients"),
     ] {

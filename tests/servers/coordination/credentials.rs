@@ -148,17 +148,22 @@ fn expired_credentials_end_a_watch_until_they_are_renewed() {
 #[test]
 fn both_sides_report_credentials_that_expire_soon() {
     let (secured, (sender, warnings)) = (Secured::start(1), channel());
-    let mut config = secured.config(&secured.issue("web", &secured.secret, &valid_for(10 * 86_400 + 3_600)));
+    let mut config = secured.config(&secured.issue("brief", &secured.secret, &valid_for(1)));
     config.log = Some(Log::new(move |record| drop(sender.send(record.message.to_owned()))));
-    let web = Kv::connect(config).unwrap();
+    let brief = Kv::connect(config).unwrap();
+    until("the credentials to expire", || brief.get("k", BOUND).is_err());
+    assert!(warnings.recv_timeout(BOUND).unwrap().contains("this client's credentials"));
 
+    let web = secured.connect("web", &valid_for(10 * 86_400));
     let of_client = web.metrics(BOUND).unwrap();
-    assert!(warnings.recv_timeout(BOUND).unwrap().contains("expire in 10 days"));
     let expiry = of_client.lines().find_map(|line| line.strip_prefix("raft_coordination_credentials_expiry_"));
     let expiry = expiry.unwrap().strip_prefix("timestamp_seconds ").unwrap();
 
     let line = format!("raft_client_credentials_expiry_timestamp_seconds{{server=\"1\"}} {expiry}\n");
     until("the server's metric", || secured.server(1).metrics().to_string().contains(&line));
+    let due = expiry.parse::<u64>().unwrap() - 2 * 86_400;
+    let line = format!("raft_client_credentials_due_timestamp_seconds{{server=\"1\"}} {due}\n");
+    assert!(secured.server(1).metrics().to_string().contains(&line));
 }
 
 /// Follows "Rotate the client secret" in docs/operating/security.md.

@@ -58,10 +58,30 @@ impl Sockets {
     /// Continues a dial with the result of the resolver.
     pub(crate) fn resolved(&mut self, (id, result): Resolved, events: &mut Vec<Event>) {
         // In the meantime, the dial may have been aborted or fallen back to cached addresses.
-        if let Some(dial) = self.resolving.remove(&id) {
-            self.failure = result.as_ref().err().map(|error| (id, false, error.clone()));
-            self.connect(id, Unresolved { last: result.unwrap_or(dial.last), ..dial }, events);
+        let Some(dial) = self.resolving.remove(&id) else { return };
+        match result {
+            Ok(last) => self.connect(id, Unresolved { last, ..dial }, events),
+            Err(_) if !dial.last.is_empty() => self.connect(id, dial, events),
+            Err(error) => {
+                if !dial.is_of_unknown_peer {
+                    let text = format!("cannot resolve the host name in {}: {error}", dial.name);
+                    self.warn_about(About::Address(dial.name), Topic::Lookup, text);
+                }
+                self.failure = Some((id, false, format!("the host name does not resolve: {error}")));
+                self.give_up(id, false, events);
+            }
         }
+    }
+
+    /// Ends a dial that has not reached a server.
+    fn give_up(&mut self, id: ConnectionId, refused: bool, events: &mut Vec<Event>) {
+        let reason = match &self.failure {
+            Some((of, _, reason)) if *of == id => reason,
+            _ if refused => "no process is listening there",
+            _ => "the host is unreachable or does not respond",
+        };
+        events.push(Event::DialFailed { connection: id, reason: reason.into() });
+        events.push(Event::Closed { connection: id, refused });
     }
 
     /// Falls back to cached addresses for dials whose lookups are taking too long.
@@ -108,7 +128,7 @@ impl Sockets {
                 self.warn_about(about, Topic::Plaintext, text);
 
                 let text = "it is not a loopback address, so traffic would cross the network unencrypted: set \
-                     credentials_file, or plaintext=anywhere";
+                     credentials_file (on a server, secret_file), or plaintext=anywhere";
                 self.failure = Some((id, true, text.into()));
                 continue;
             }
@@ -130,7 +150,7 @@ impl Sockets {
             }
         }
 
-        events.push(Event::Closed { connection: id, refused });
+        self.give_up(id, refused, events);
     }
 
     /// Moves on from an address that refused the connection or did not respond in time.

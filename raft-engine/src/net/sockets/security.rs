@@ -11,7 +11,7 @@ use mio::net::TcpStream;
 use raft_proto::endpoint::{About, Event, Topic};
 use raft_proto::types::{Restrictions, Subject, Time};
 
-use super::super::tls::{Credentials, Session};
+use super::super::tls::{Credentials, Session, Validity};
 use super::connection::{Connection, Layer, State, Untried};
 use super::handshakes::HANDSHAKE_TIME;
 use super::{Sockets, is_refusal};
@@ -94,14 +94,16 @@ impl Sockets {
         }
     }
 
-    /// Uses these credentials for future outbound connections.
+    /// Uses these credentials for future outbound connections, unless they are worse than the current ones.
     pub(crate) fn dial_with(&mut self, credentials: Arc<Credentials>) {
-        self.security.credentials = Some(credentials);
+        if self.security.credentials.as_ref().is_none_or(|current| credentials.check_replaces(current).is_ok()) {
+            self.security.credentials = Some(credentials);
+        }
     }
 
-    /// Returns the expiry time of this side's certificate, in seconds since the Unix epoch.
-    pub(crate) fn certificate_end(&self) -> Option<u64> {
-        self.security.credentials.as_ref()?.end
+    /// Returns the validity of this side's certificate chain.
+    pub(crate) fn validity(&self) -> Validity {
+        self.security.credentials.as_ref().map_or(Validity::ALWAYS, |credentials| credentials.validity)
     }
 
     /// Advances the handshake after receiving data from the peer. Once the handshake is complete, reports the

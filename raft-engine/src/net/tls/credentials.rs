@@ -1,23 +1,23 @@
 //! An immutable set of credentials: the certificate that a server presents and the authorities that it trusts.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use raft_proto::types::{Restrictions, Subject};
+use raft_proto::types::Subject;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group::X25519;
-use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 
 use super::Permissions;
 use super::explain::explain;
+use super::files::{certificates_in, key_in, secrets_in};
 use super::identity::{Scope, UriTemplate, Uris};
 use super::secret::Secret;
 use super::sources::{Files, Source, Sources};
-use super::verify::{FAR_FUTURE, Side, Trust, foreign_names};
+use super::validity::Validity;
+use super::verify::{Side, Trust, foreign_names, identity};
 
 /// The ALPN protocol ID that both sides send (RFC 7301). It prevents cross-protocol attacks when a certificate is
 /// shared with other services.
@@ -41,16 +41,14 @@ pub(crate) struct Credentials {
     pub(crate) to_accept: Arc<ServerConfig>,
     pub(super) trust: Arc<Trust>,
     presented: Vec<CertificateDer<'static>>,
-    /// Expiry time of the presented certificate, in seconds since the Unix epoch. `None` if it is valid for as long as
-    /// its secret is.
-    pub(crate) end: Option<u64>,
+    pub(crate) validity: Validity,
 }
 
 impl Credentials {
     /// Creates the credentials for a server or operator. The error names the invalid setting and describes the problem.
     pub(super) fn new(sources: &Sources, files: &Files, owner: &Owner) -> Result<Self, String> {
         let credentials = Self::unchecked(sources, files, owner)?;
-        credentials.check_own(owner)?;
+        credentials.check_own(sources, owner)?;
         Ok(credentials)
     }
 
@@ -80,7 +78,12 @@ impl Credentials {
         let trust = Arc::new(trust);
         let failed = |error: Error| match error {
             Error::InconsistentKeys(_) => "tls_key does not match the certificate in tls_certificate".to_owned(),
-            error => format!("the certificate or its key cannot be used: {error}"),
+            Error::General(_) => {
+                "tls_key has an unsupported type or is damaged: use ECDSA with P-256 or P-384, Ed25519, \
+                                  or RSA with 2048 to 4096 bits"
+                    .to_owned()
+            }
+            error => format!("tls_certificate cannot be used: {}", explain(&error)),
         };
 
         let versions = &[&rustls::version::TLS13];
@@ -101,26 +104,31 @@ impl Credentials {
         to_accept.max_early_data_size = 0;
         to_accept.alpn_protocols = vec![PROTOCOL.to_vec()];
 
-        let end = match trust.check(&certificates, Side::Acceptor, UnixTime::since_unix_epoch(FAR_FUTURE)) {
-            Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-                Some(not_after.as_secs())
-            }
-            _ => None,
-        };
-        Ok(Self { to_dial: Arc::new(to_dial), to_accept: Arc::new(to_accept), trust, presented: certificates, end })
+        let (to_dial, to_accept, validity) =
+            (Arc::new(to_dial), Arc::new(to_accept), Validity::of_chain(&certificates));
+        Ok(Self { to_dial, to_accept, trust, presented: certificates, validity })
     }
 
-    /// Checks that peers with the same settings would accept this server. An expired or not yet valid certificate is
-    /// not an error, because the clock may be wrong and the file can be replaced while the server is running.
-    fn check_own(&self, owner: &Owner) -> Result<(), String> {
+    /// Checks that peers would accept this certificate. One that is expired or not yet valid is not an error, because
+    /// the clock may be wrong and the file can be replaced while the server is running.
+    fn check_own(&self, sources: &Sources, owner: &Owner) -> Result<(), String> {
         let sides: &[Side] = match owner.subject {
+            _ if sources.is_of_client_port => &[Side::Acceptor],
             Subject::Server(_) | Subject::Named(_) => &[Side::Acceptor, Side::Dialer],
             // Operators and clients never accept connections.
             Subject::Operator | Subject::Backup | Subject::Client(_) | Subject::Reader(_) => &[Side::Dialer],
         };
+        // Only servers among themselves need to trust the authority that has issued their own certificate.
+        let may_have_other_issuer = sides.len() == 1 && sources.in_order().first() == Some(&Source::Certificates);
 
         for &side in sides {
-            match self.trust.check(&self.presented, side, UnixTime::now()) {
+            let checked = match self.trust.check(&self.presented, side, self.validity.nearest(UnixTime::now())) {
+                Err(error) if may_have_other_issuer && is_of_other_issuer(&error) => {
+                    identity(&self.presented[0], &sources.uris.of(&owner.cluster)).map(|(subject, _)| subject)
+                }
+                checked => checked,
+            };
+            match checked {
                 Ok(named) if named == owner.subject => (),
                 // A client's name and permissions come from its certificate.
                 Ok(Subject::Client(_) | Subject::Reader(_)) if matches!(owner.subject, Subject::Client(_)) => (),
@@ -146,25 +154,39 @@ impl Credentials {
         Ok(())
     }
 
-    /// Returns a warning for the application if the presented certificate is not currently valid or will expire soon.
+    /// Checks that these credentials are not worse than those in use, which they are about to replace.
+    pub(crate) fn check_replaces(&self, current: &Self) -> Result<(), String> {
+        let now = UnixTime::now();
+        if let (Some(problem), None) = (self.validity.problem(now), current.validity.problem(now)) {
+            return Err(format!("the new certificate or one of its intermediates {problem}, or the clock is wrong"));
+        }
+
+        // Where both sides share an authority, a certificate from another one is a mistake.
+        let is_foreign = |it: &Self| {
+            self.trust.check(&it.presented, Side::Acceptor, now).is_err_and(|error| is_of_other_issuer(&error))
+        };
+        if is_foreign(self) && !is_foreign(current) && current.validity.problem(now).is_none() {
+            return Err("the new certificate is from an authority that is not in tls_ca, unlike the current one".into());
+        }
+        Ok(())
+    }
+
+    /// Returns a warning for the application if the presented chain is not currently valid or will expire soon.
     pub(super) fn expiry(&self, now: UnixTime) -> Option<String> {
-        let soon = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()) + Restrictions::WARN_BEFORE);
-        let at = |time| self.trust.check(&self.presented, Side::Acceptor, time).err().filter(is_validity_period_error);
-        if let Some(error) = at(now) {
+        const REMEDY: &str = "replace the tls_certificate and tls_key files";
+        if let Some(problem) = self.validity.problem(now) {
             return Some(format!(
-                "peers reject this server because its certificate is not currently valid ({}): replace the \
-                 tls_certificate and tls_key files, or correct the clock",
-                explain(&error)
+                "peers reject this server because its certificate {problem}: {REMEDY}, or correct the clock"
             ));
         }
 
-        let left = match at(soon)? {
-            Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-                format!("in {} days", not_after.as_secs().saturating_sub(now.as_secs()) / (24 * 3600))
-            }
-            _ => "within two weeks".to_owned(),
+        self.validity.due().filter(|due| *due <= now.as_secs())?;
+        let left = match (self.validity.end()? - now.as_secs()) / 3_600 {
+            hours @ ..2 => format!("less than {} minutes", 60 * (hours + 1)),
+            hours @ ..48 => format!("{hours} hours"),
+            hours => format!("{} days", hours / 24),
         };
-        Some(format!("this server's certificate expires {left}: replace the tls_certificate and tls_key files"))
+        Some(format!("this server's certificate or one of its intermediates expires in {left}: {REMEDY}"))
     }
 }
 
@@ -187,14 +209,9 @@ fn is_validity_period_error(error: &Error) -> bool {
     matches!(error, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
 }
 
-/// Parses a file with one secret per line. A `#` starts a comment.
-fn secrets_in(contents: &[u8]) -> Result<Vec<Secret>, String> {
-    let text = std::str::from_utf8(contents).map_err(|_| "it is not a text file".to_owned())?;
-    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim()).enumerate();
-    let lines = lines.filter(|(_, line)| !line.is_empty());
-    let secrets = lines.map(|(at, line)| Secret::parse(line).map_err(|error| format!("line {}: {error}", at + 1)));
-    let secrets = secrets.collect::<Result<Vec<_>, _>>()?;
-    if secrets.is_empty() { Err("the file contains no secret".into()) } else { Ok(secrets) }
+/// Whether no trusted authority has signed a certificate. The signature is bad if one of them has the issuer's name.
+fn is_of_other_issuer(error: &Error) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature))
 }
 
 /// Trusts every holder of these secrets. Returns a certificate issued from the first secret.
@@ -227,8 +244,7 @@ pub(super) fn issue(secrets: &[u8], owner: &Owner, permissions: &Permissions) ->
 
     let scope = Scope { groups: permissions.groups.clone(), is_expiring: permissions.valid_for.is_some() };
     let uri = UriTemplate::default().of(&owner.cluster).scoped_uri(owner.subject, &scope);
-    let end = permissions.valid_for.map(|period| Duration::from_secs(UnixTime::now().as_secs()) + period);
-    let own = authorities[0].issue_to_client(&uri, end).map_err(failed)?;
+    let own = authorities[0].issue_to_client(&uri, permissions.valid_for).map_err(failed)?;
     Ok(authorities.iter().fold(own, |text, authority| text + &authority.pem()))
 }
 
@@ -241,8 +257,7 @@ fn trust_issued(
 ) -> Result<CertifiedChain, String> {
     let advised = |error| format!("{error}. Use a file that `raftctl credentials` created, rather than the secret");
     let mut own = certificates_in(contents).map_err(advised)?;
-    let key = PrivateKeyDer::from_pem_slice(contents)
-        .map_err(|error| format!("the file contains no private key: {}", problem(&error)))?;
+    let key = key_in(contents).map_err(|error| format!("the file contains no usable private key: {error}"))?;
     trust_authorities(own.split_off(1), UriTemplate::default().of(&owner.cluster), trust, provider)?;
     Ok((own, key))
 }
@@ -263,8 +278,8 @@ fn trust_files(
     let (Some(certificate), Some(key)) = (&sources.certificate, &sources.key) else { return Ok(None) };
     let named = |error| format!("tls_certificate {}: {error}", certificate.display());
     let certificates = certificates_in(files.get(certificate)).map_err(named)?;
-    let named = |error| format!("tls_key {} contains no usable private key: {}", key.display(), problem(&error));
-    let key = PrivateKeyDer::from_pem_slice(files.get(key)).map_err(named)?;
+    let named = |error| format!("tls_key {} contains no usable private key: {error}", key.display());
+    let key = key_in(files.get(key)).map_err(named)?;
     Ok(Some((certificates, key)))
 }
 
@@ -277,22 +292,7 @@ fn trust_authorities(
     let failed = |error: &dyn std::fmt::Display| format!("cannot use a CA certificate: {error}");
     let mut roots = RootCertStore::empty();
     for certificate in certificates {
-        roots.add(certificate).map_err(|error| failed(&error))?;
+        roots.add(certificate).map_err(|error| failed(&explain(&error)))?;
     }
     trust.add(roots, uris, provider).map_err(|error| failed(&error))
-}
-
-fn certificates_in(contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates = CertificateDer::pem_slice_iter(contents).collect::<Result<Vec<_>, _>>();
-    let certificates = certificates.map_err(|error| problem(&error).to_owned())?;
-    if certificates.is_empty() { Err("the file contains no PEM certificate".into()) } else { Ok(certificates) }
-}
-
-/// Describes a PEM error. The original message is not used because it would quote a line of the file, which could leak
-/// the key.
-fn problem(error: &pem::Error) -> &'static str {
-    match error {
-        pem::Error::NoItemsFound => "the required PEM section is missing",
-        _ => "it is not a valid PEM file: copy it again, preserving the line breaks",
-    }
 }

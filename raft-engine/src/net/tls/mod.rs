@@ -7,6 +7,7 @@
 
 mod credentials;
 mod explain;
+mod files;
 #[cfg(feature = "fuzz")]
 pub(crate) mod fuzz;
 mod identity;
@@ -15,6 +16,7 @@ mod sources;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod validity;
 mod verify;
 mod watch;
 
@@ -28,6 +30,7 @@ use self::secret::Secret;
 pub(crate) use self::secret::may_hold_secret;
 pub(crate) use self::sources::Sources;
 pub(crate) use self::stream::{Session, TLS_RECORDS, advance};
+pub(crate) use self::validity::Validity;
 pub(crate) use self::watch::{Loaded, Update, Watch};
 
 /// Generates a secret for a new cluster, to use as the `secret` setting or as the contents of a `secret_file`. Protect

@@ -14,7 +14,7 @@ use rcgen::{
     KeyUsagePurpose, PKCS_ED25519, SanType, date_time_ymd,
 };
 use ring::hkdf;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
 use sha2::{Digest, Sha256};
 
 /// The prefix of every secret. The number is the version of the encoding and key derivation.
@@ -171,8 +171,9 @@ impl Authority {
 
     /// Issues a certificate and a new private key, in PEM format, for the client with this URI. The certificate is not
     /// valid for server authentication. It expires at `end`, measured from the Unix epoch.
-    pub(super) fn issue_to_client(&self, uri: &str, end: Option<Duration>) -> Result<String, rcgen::Error> {
-        let (certificate, key) = self.sign(uri, "libraft client", vec![ExtendedKeyUsagePurpose::ClientAuth], end)?;
+    pub(super) fn issue_to_client(&self, uri: &str, valid_for: Option<Duration>) -> Result<String, rcgen::Error> {
+        let (certificate, key) =
+            self.sign(uri, "libraft client", vec![ExtendedKeyUsagePurpose::ClientAuth], valid_for)?;
         Ok(certificate.pem() + &key.serialize_pem())
     }
 
@@ -181,13 +182,16 @@ impl Authority {
         uri: &str,
         name: &str,
         uses: Vec<ExtendedKeyUsagePurpose>,
-        end: Option<Duration>,
+        valid_for: Option<Duration>,
     ) -> Result<(rcgen::Certificate, KeyPair), rcgen::Error> {
         let mut key = [0; 32];
         getrandom::fill(&mut key).map_err(|_| rcgen::Error::KeyGenerationUnavailable)?;
         let (key, mut params) = (key_pair(&key)?, timeless());
-        if let Some(end) = end {
-            params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end.as_secs());
+        if let Some(period) = valid_for {
+            // The renewal is due relative to the whole period. Its first half is for members whose clocks are behind.
+            let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(UnixTime::now().as_secs());
+            let period = Duration::from_secs(period.as_secs());
+            (params.not_before, params.not_after) = (params.not_before.max(now - period), now + period);
         }
 
         // Strict verifiers, such as Python's `ssl` module, require this extension.

@@ -36,6 +36,7 @@ pub(crate) struct Sources {
     pub(super) certificate: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
     pub(super) uris: UriTemplate,
+    pub(super) is_of_client_port: bool,
 }
 
 /// The contents of the configured credential files.
@@ -49,6 +50,11 @@ impl Files {
 }
 
 impl Sources {
+    /// The settings of a server's client port, before any of them is set.
+    pub(crate) fn of_client_port() -> Self {
+        Self { is_of_client_port: true, ..Self::default() }
+    }
+
     /// Returns true if no credentials are configured, in which case connections are unencrypted.
     pub(crate) fn is_empty(&self) -> bool {
         self.order.is_empty()
@@ -60,7 +66,10 @@ impl Sources {
 
     /// Sets `secret` to one or more comma-separated secrets.
     pub(crate) fn set_secret(&mut self, value: &str) -> Result<(), String> {
-        let secrets = value.split(',').map(|text| Secret::parse(text.trim())).collect::<Result<_, _>>()?;
+        let secrets = value
+            .split(',')
+            .map(|text| Secret::parse(text.trim_start_matches('\u{feff}').trim()))
+            .collect::<Result<_, _>>()?;
         self.set(Source::Secrets(secrets));
         Ok(())
     }

@@ -79,7 +79,7 @@ impl Session {
     /// Returns the restrictions in the certificate of a peer that [`Session::peer`] has accepted.
     pub(crate) fn restrictions(&self, credentials: &Credentials) -> Result<Restrictions, String> {
         let certificates = self.tls.peer_certificates().unwrap_or_default();
-        credentials.trust.restrictions(certificates, self.peer_side).map_err(|error| explain(&error))
+        credentials.trust.restrictions(certificates, self.peer_side, self.presented_at).map_err(|error| explain(&error))
     }
 
     /// Decrypts received bytes and appends the result to `plaintext`. After an error, nothing more can be received, and

@@ -17,13 +17,11 @@ use rustls::{
 };
 
 use super::identity::{Scope, Uris};
+use super::validity::Validity;
 
 /// Maximum number of intermediate certificates that a peer may present. rustls tries every path through them before the
 /// peer has proved that it holds a key, which takes seconds with hundreds of forged certificates.
 const MAX_INTERMEDIATES: usize = 3;
-
-/// The year 9000. Verifying a certificate at this time reveals its expiry date, unless it never expires.
-pub(super) const FAR_FUTURE: Duration = Duration::from_secs(7030 * 365 * 24 * 3600);
 
 /// The side of a connection that presents a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,26 +96,23 @@ impl Trust {
         self.check_one(certificate, others, side, now).map(|(subject, _)| subject)
     }
 
-    /// Returns the restrictions of a certificate chain that has passed [`Trust::check`].
-    pub(super) fn restrictions(&self, certificates: &[CertificateDer<'_>], side: Side) -> Result<Restrictions, Error> {
+    /// Returns the restrictions of a certificate chain that has passed [`Trust::check`] at this time.
+    pub(super) fn restrictions(
+        &self,
+        certificates: &[CertificateDer<'_>],
+        side: Side,
+        now: UnixTime,
+    ) -> Result<Restrictions, Error> {
         let (certificate, others) = certificates.split_first().ok_or(Error::NoCertificatesPresented)?;
-
-        // Each failure reveals the expiry of one certificate. Go back in time until the whole chain is valid.
-        let mut end = None;
-        loop {
-            let at = end.unwrap_or(FAR_FUTURE);
-            match self.check_one(certificate, others, side, UnixTime::since_unix_epoch(at)) {
-                Ok((_, scope)) => {
-                    return Ok(Restrictions { groups: scope.groups, expires_at: end.map(|end| WallTime(0) + end) });
-                }
-                Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }))
-                    if not_after.as_secs() < at.as_secs() =>
-                {
-                    end = Some(Duration::from_secs(not_after.as_secs()));
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        let (_, scope) = self.check_one(certificate, others, side, now)?;
+        // A certificate that is not valid cannot be on the path that was verified.
+        let validity = Validity::of_chain(certificates.iter().filter(|it| Validity::of(it).problem(now).is_none()));
+        let time = |seconds| WallTime(0) + Duration::from_secs(seconds);
+        Ok(Restrictions {
+            groups: scope.groups,
+            expires_at: validity.end().map(time),
+            due_at: validity.due().map(time),
+        })
     }
 
     /// Verifies an end-entity certificate, using `others` as intermediates.
@@ -159,19 +154,23 @@ impl Trust {
                 verify_server_cert_signed_by_trust_anchor(&parsed, &anchor.roots, others, now, self.algorithms.all)?;
             }
         }
-
-        let bad = |_| Error::InvalidCertificate(CertificateError::BadEncoding);
-        let parsed = webpki::EndEntityCert::try_from(certificate).map_err(bad)?;
-        let named: Vec<&str> = parsed.valid_uri_names().collect();
-
-        // Require exactly one URI, because a certificate with two could identify two servers.
-        let only = if let [uri] = named[..] { Some(uri) } else { None };
-        only.and_then(|uri| anchor.uris.parse(uri)).ok_or_else(|| {
-            let named: Vec<String> = named.iter().map(|uri| uri.escape_debug().take(200).collect()).collect();
-            let named = if named.is_empty() { "no URI".to_owned() } else { named.join(" and ") };
-            refusal(Refusal::OtherName { named, expected: anchor.uris.describe() })
-        })
+        identity(certificate, &anchor.uris)
     }
+}
+
+/// Returns the identity that a certificate claims, without verifying it.
+pub(super) fn identity(certificate: &CertificateDer<'_>, uris: &Uris) -> Result<(Subject, Scope), Error> {
+    let bad = |_| Error::InvalidCertificate(CertificateError::BadEncoding);
+    let parsed = webpki::EndEntityCert::try_from(certificate).map_err(bad)?;
+    let named: Vec<&str> = parsed.valid_uri_names().collect();
+
+    // Require exactly one URI, because a certificate with two could identify two servers.
+    let only = if let [uri] = named[..] { Some(uri) } else { None };
+    only.and_then(|uri| uris.parse(uri)).ok_or_else(|| {
+        let named: Vec<String> = named.iter().map(|uri| uri.escape_debug().take(200).collect()).collect();
+        let named = if named.is_empty() { "no URI".to_owned() } else { named.join(" and ") };
+        refusal(Refusal::OtherName { named, expected: uris.describe() })
+    })
 }
 
 fn refusal(reason: Refusal) -> Error {

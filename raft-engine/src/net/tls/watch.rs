@@ -17,8 +17,6 @@ use crate::os::sys;
 
 /// How often the files are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Number of polls between certificate expiry checks, which amounts to one hour.
-const POLLS_PER_EXPIRY_CHECK: u32 = 7200;
 
 /// The result of polling the files.
 pub(crate) enum Update {
@@ -45,8 +43,7 @@ struct State {
     current: Loaded,
     /// The error from the last poll, if it failed.
     failure: Option<String>,
-    /// The last warning about the files or certificate expiry. It is not repeated unless the files were fixed in
-    /// between.
+    /// The last warning about the files. It is not repeated unless the files were fixed in between.
     warned: Option<String>,
 }
 
@@ -99,20 +96,19 @@ impl Watch {
     fn run(&self) {
         self.warn_of_exposed();
 
-        let mut polls = 0;
+        let mut warned_of_expiry = None;
         loop {
             {
                 let mut state = lock(&self.state);
                 let result = self.poll_files(&mut state);
                 self.check(&mut state, result);
-                if polls % POLLS_PER_EXPIRY_CHECK == 0
-                    && let Some(warning) = state.current.credentials.expiry(UnixTime::now())
-                {
-                    self.warn(&mut state, warning);
+                let expiry = state.current.credentials.expiry(UnixTime::now());
+                if let Some(warning) = expiry.clone().filter(|_| expiry != warned_of_expiry) {
+                    (self.report)(Update::Warning(warning));
                 }
+                warned_of_expiry = expiry;
             }
 
-            polls = polls.wrapping_add(1);
             let is_closing = lock(&self.is_closing);
             if *is_closing || *wait(&self.closes, is_closing, Some(POLL_INTERVAL)) {
                 return;
@@ -125,6 +121,7 @@ impl Watch {
         let files = self.sources.read()?;
         if files != state.current.files {
             let credentials = Arc::new(Credentials::new(&self.sources, &files, &self.owner)?);
+            credentials.check_replaces(&state.current.credentials)?;
             state.current = Loaded { files, credentials: credentials.clone() };
             (self.report)(Update::Credentials(credentials));
             self.warn_of_exposed();

@@ -7,6 +7,7 @@ use raft_proto::endpoint::Change;
 use raft_proto::types::GroupId;
 
 use super::EventLoop;
+use crate::net::tls::Validity;
 use crate::os::sync::lock;
 
 /// How often a witness looks for a problem, which may require visiting every group.
@@ -33,9 +34,11 @@ impl EventLoop {
     }
 
     pub(super) fn publish_certificates(&mut self) {
-        let certificates = self.sockets.certificates();
-        self.endpoint.set_certificates(certificates);
-        Arc::make_mut(&mut lock(&self.shared.status)).certificates = certificates;
+        let (ends, due) = (self.sockets.certificates(Validity::end), self.sockets.certificates(Validity::due));
+        self.endpoint.set_certificates(ends, due);
+        let mut status = lock(&self.shared.status);
+        let status = Arc::make_mut(&mut status);
+        (status.certificates, status.certificates_due) = (ends, due);
     }
 
     /// Publishes the statuses that have changed.
@@ -76,7 +79,9 @@ impl EventLoop {
         // This clones the status only if a reader still holds the previous one.
         let published = Arc::make_mut(&mut published);
         self.endpoint.update_server_status(&mut published.engine);
-        published.client_credentials_expiry = self.endpoint.earliest_client_expiry().map(|at| at.0 / 1_000_000_000);
+        [published.client_credentials_expiry, published.client_credentials_due] =
+            [self.endpoint.earliest_client_expiry(), self.endpoint.earliest_client_renewal()]
+                .map(|time| Some(time?.0 / 1_000_000_000));
         (published.history_bytes, published.history_age) = self.endpoint.history_size();
         published.accept_error = self.sockets.accept_error().map(str::to_owned);
         if self.endpoint.is_witness() && self.clock.now() >= self.check_witness_at {

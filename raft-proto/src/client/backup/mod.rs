@@ -1,8 +1,9 @@
 //! Takes a backup: decides which groups it contains, which member provides each of them, and when to give up.
 //!
 //! A [`Backup`] first asks the servers what their data directories contain (`survey.rs`), and then copies one group
-//! after another (`fetch.rs`), asking for small ones in advance (`prefetch.rs`). It does not perform I/O or read a clock. `raftctl`, an application's own backup call and
-//! the simulator all drive it in the same way: take the output if there is room for it, and execute the next [`Step`].
+//! after another (`fetch.rs`), asking for small ones in advance (`prefetch.rs`). It does not perform I/O or read a
+//! clock. `raftctl`, an application's own backup call and the simulator all drive it in the same way: take the output
+//! if there is room for it, and execute the next [`Step`].
 //!
 //! Architecture invariant: a backup succeeds only if every group that the survey found with data is included, deleted,
 //! or listed as omitted. A copy includes every command that was acknowledged before the backup began.

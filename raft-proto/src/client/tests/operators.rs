@@ -247,6 +247,7 @@ pub(crate) fn answers() -> Vec<(&'static str, OperatorAnswer)> {
         heard_peers,
         links,
         certificates,
+        certificates_due: Certificates::default(),
         directory_format: crate::types::Format::FIRST,
     };
 

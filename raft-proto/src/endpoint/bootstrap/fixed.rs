@@ -76,9 +76,6 @@ impl Bootstrapping {
         if let Some(member) = members.iter().find(|member| member.metadata.len() > MAX_METADATA_BYTES) {
             return Err(format!("the metadata of server {} exceeds {MAX_METADATA_BYTES} bytes", member.id));
         }
-        for member in &members {
-            MemberSpec::check_address(&member.address).map_err(|error| format!("server {}: {error}", member.id))?;
-        }
 
         let digest = digest_of_arguments(cluster, group, &members, &settings);
         Ok(Self { members, settings, digest, introduced: BTreeMap::new(), entry: None, refusal: None })

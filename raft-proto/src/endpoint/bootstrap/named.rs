@@ -244,7 +244,8 @@ impl NamedBootstrap {
         let connected: Vec<_> = peers.connected().filter_map(|id| peers.peer(id)?.name).collect();
         let servers = self.initial_members.iter().chain(&self.outsiders);
         let missing = servers.filter(|it| it.name != self.me && !connected.contains(&it.name));
-        let missing: Vec<_> = missing.map(|it| format!("{} ({})", it.name, it.address)).collect();
+        let missing: Vec<_> =
+            missing.map(|it| format!("{} ({})", it.name, peers.describe_unreached(None, &it.address))).collect();
         let is_coordinator = |peer: &&Peer| peer.name == Some(self.coordinator);
         if peers.connected().filter_map(|id| peers.peer(id)).find(is_coordinator).is_some_and(|peer| peer.is_witness) {
             format!("{} is a witness, so its name must not sort first among the group's members", self.coordinator)

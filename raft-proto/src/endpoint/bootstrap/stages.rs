@@ -631,6 +631,7 @@ fn complete(
 fn missing<'a>(me: ServerId, peers: &Peers, members: impl Iterator<Item = (ServerId, &'a str)>) -> Option<String> {
     let connected: Vec<_> = peers.connected().collect();
     let missing = members.filter(|(id, _)| *id != me && !connected.contains(id));
-    let names: Vec<_> = missing.map(|(id, address)| format!("server {id} ({address})")).collect();
+    let describe = |(id, address)| format!("server {id} ({})", peers.describe_unreached(Some(id), address));
+    let names: Vec<_> = missing.map(describe).collect();
     (!names.is_empty()).then(|| format!("there is no connection to {}", names.join(" and ")))
 }

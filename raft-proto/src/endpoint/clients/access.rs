@@ -21,6 +21,8 @@ const MAX_WARNINGS: usize = 100;
 pub(super) struct Expiries {
     /// The earliest expiry among the connected clients, as of the last sweep or admission.
     earliest: Option<WallTime>,
+    /// Likewise, the earliest time at which a renewal is due.
+    earliest_due: Option<WallTime>,
     /// The names that have been warned about in the current interval, in order.
     warned: Vec<ClientName>,
     interval_ends_at: Time,
@@ -28,9 +30,11 @@ pub(super) struct Expiries {
 
 impl Expiries {
     /// Records a client's expiry, and returns a warning if one is due.
-    fn note(&mut self, now: Time, time: WallTime, name: ClientName, expires_at: WallTime) -> Option<String> {
+    fn note(&mut self, now: Time, time: WallTime, name: ClientName, of: &Restrictions) -> Option<String> {
+        let (expires_at, due_at) = (of.expires_at?, of.due_at?);
+        self.earliest_due = Some(self.earliest_due.map_or(due_at, |earliest| earliest.min(due_at)));
         self.earliest = Some(self.earliest.map_or(expires_at, |earliest| earliest.min(expires_at)));
-        if expires_at.since(time) > Restrictions::WARN_BEFORE {
+        if time < due_at {
             return None;
         }
 
@@ -48,6 +52,11 @@ impl Endpoint {
     /// The earliest time at which the credentials of a connected client expire. It is up to a second out of date.
     pub fn earliest_client_expiry(&self) -> Option<WallTime> {
         self.clients.expiries.earliest
+    }
+
+    /// Like [`Endpoint::earliest_client_expiry`], for the time at which a renewal is due.
+    pub fn earliest_client_renewal(&self) -> Option<WallTime> {
+        self.clients.expiries.earliest_due
     }
 
     pub(super) fn wall_time(&self, now: Time) -> WallTime {
@@ -101,7 +110,7 @@ impl Endpoint {
             return Err(Greeting::Denied { text });
         }
 
-        if let Some(warning) = restrictions.expires_at.and_then(|at| self.clients.expiries.note(now, time, name, at)) {
+        if let Some(warning) = self.clients.expiries.note(now, time, name, restrictions) {
             self.shared.warn(warning);
         }
         Ok(())
@@ -119,7 +128,7 @@ impl Endpoint {
     /// when the next ones expire.
     pub(super) fn sweep_credentials(&mut self, now: Time) -> Time {
         let (time, mut next, mut expired) = (self.wall_time(now), Time::NEVER, Vec::new());
-        self.clients.expiries.earliest = None;
+        (self.clients.expiries.earliest, self.clients.expiries.earliest_due) = (None, None);
 
         for (&id, connection) in &self.clients.connections {
             let Some(expires_at) = connection.restrictions.expires_at else { continue };
@@ -128,7 +137,9 @@ impl Endpoint {
             } else if time < expires_at {
                 next = next.min(now + expires_at.since(time));
                 let name = connection.client().map(|client| client.name);
-                if let Some(warning) = name.and_then(|name| self.clients.expiries.note(now, time, name, expires_at)) {
+                if let Some(warning) =
+                    name.and_then(|name| self.clients.expiries.note(now, time, name, &connection.restrictions))
+                {
                     self.shared.warn(warning);
                 }
             }

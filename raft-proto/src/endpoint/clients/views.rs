@@ -9,7 +9,7 @@ use super::Clients;
 use super::connection::Client;
 use crate::client::wire::{Ancestry, Reply, View};
 use crate::endpoint::Endpoint;
-use crate::types::{ConnectionId, FirstState, GroupId, Member, MemberHealth, ServerId, Time};
+use crate::types::{Address, ConnectionId, FirstState, GroupId, Member, MemberHealth, ServerId, Time};
 
 /// A group that has clients.
 pub(super) struct Served {
@@ -169,8 +169,10 @@ impl Served {
 /// Returns the address that clients should dial. If a member listens on all interfaces, the host part of its peer
 /// address is used.
 fn dialed_at(for_clients: &str, for_peers: &str) -> String {
-    match (for_clients.rsplit_once(':'), for_peers.rsplit_once(':')) {
-        (Some(("0.0.0.0" | "[::]", port)), Some((host, _))) => format!("{host}:{port}"),
+    match (Address::parse(for_clients), Address::parse(for_peers)) {
+        (Ok(clients), Ok(peers)) if clients.ip().is_some_and(|ip| ip.is_unspecified()) => {
+            format!("{}:{}", peers.host(), clients.port())
+        }
         _ => for_clients.into(),
     }
 }

@@ -227,8 +227,10 @@ impl Group {
                 self.propose_in_order(cx, vec![(request_id, NewEntry::deletion())]);
             }
             Request::Snapshot => self.snapshots.take_for(cx, request_id),
-            Request::ChangeMembers { changes } => {
-                if let Some(changes) = self.forwarded_changes.forward(cx, request_id, changes, deadline) {
+            Request::ChangeMembers { mut changes } => {
+                if let Err(reason) = super::membership::tidy(&mut changes) {
+                    cx.refuse([request_id], reason);
+                } else if let Some(changes) = self.forwarded_changes.forward(cx, request_id, changes, deadline) {
                     self.membership.change(cx, request_id, changes, abort_after);
                 }
             }

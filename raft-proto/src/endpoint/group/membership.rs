@@ -15,7 +15,7 @@ use crate::endpoint::settings::MemberSpec;
 use crate::raft::{ChangeEnd, ChangeRefusal, Directories, TransferEnd};
 use crate::transport::InvitationAnswer;
 use crate::types::phrases::{CATCH_UP_TIMED_OUT, TRANSFER_TIMED_OUT};
-use crate::types::{Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
+use crate::types::{Address, Configuration, Index, MemberChange, MemberRole, ServerId, ServerName, Term, Time};
 
 /// The operator requests in progress.
 #[derive(Debug, Default)]
@@ -110,8 +110,8 @@ fn unless_not_ready(begun: Result<(), ChangeRefusal>) -> Result<Option<()>, Chan
     }
 }
 
-/// Checks the parts of a change that Raft never reads.
-fn check(changes: &[MemberChange]) -> Result<(), NotApplied> {
+/// Checks the parts of a change that Raft never reads, and trims the addresses.
+pub(super) fn tidy(changes: &mut [MemberChange]) -> Result<(), NotApplied> {
     const MAX_METADATA_BYTES: usize = MemberSpec::MAX_METADATA_BYTES;
     for change in changes {
         let (address, metadata) = match change {
@@ -124,7 +124,9 @@ fn check(changes: &[MemberChange]) -> Result<(), NotApplied> {
             _ => (None, None),
         };
 
-        address.map_or(Ok(()), |address| MemberSpec::check_address(address)).map_err(NotApplied::InvalidState)?;
+        if let Some(address) = address {
+            *address = Address::tidy(address).map_err(NotApplied::InvalidState)?;
+        }
         if metadata.is_some_and(|metadata| metadata.len() > MAX_METADATA_BYTES) {
             return Err(NotApplied::InvalidState(format!(
                 "metadata is larger than the maximum of {MAX_METADATA_BYTES} bytes"
@@ -160,7 +162,6 @@ impl Membership {
         // Validate first, to avoid dialing a server for a change that Raft would reject anyway.
         let checked = cx
             .check_open()
-            .and_then(|()| check(&changes))
             .and_then(|()| cx.ask(|raft| unless_not_ready(raft.check_change(now, &changes))).map(drop))
             .and_then(|()| added(&changes).try_for_each(|(id, address)| check_known_address(cx, id, address)))
             .and_then(|()| if self.is_busy() { Err(NotApplied::Busy) } else { Ok(()) });

@@ -15,8 +15,8 @@ use crate::endpoint::start_refusal::StartRefusal;
 use crate::raft::{Raft, Restored};
 use crate::stored::{Decoded, Standing, StoredGroup, lineage_of};
 use crate::types::{
-    Entry, FIRST_INDEX, FirstState, GroupId, GroupSettings, MemberRole, Position, QuorumRecovery, Reached, Revision,
-    ServerName, SupportedVersions, Time, Version,
+    Address, Entry, FIRST_INDEX, FirstState, GroupId, GroupSettings, MemberRole, Position, QuorumRecovery, Reached,
+    Revision, ServerName, SupportedVersions, Time, Version,
 };
 
 impl Endpoint {
@@ -87,10 +87,17 @@ impl Endpoint {
                 }
                 None
             }
-            StartMode::Bootstrap { members, settings } => Some(
-                Bootstrapping::new(&me.cluster, id, me.id, members.clone(), settings.clone())
-                    .map_err(StartRefusal::Invalid)?,
-            ),
+            StartMode::Bootstrap { members, settings } => {
+                let with = |members| Bootstrapping::new(&me.cluster, id, me.id, members, settings.clone());
+                let given = with(members.clone()).map_err(StartRefusal::Invalid)?;
+                // A group that was created with a malformed address must start, so that the address can be corrected.
+                let is_stored = stored.is_some_and(|(_, decoded)| decoded.bootstrap.digest() == given.digest);
+                Some(if is_stored {
+                    given
+                } else {
+                    tidy_members(members).and_then(with).map_err(StartRefusal::Invalid)?
+                })
+            }
             _ => None,
         };
 
@@ -134,7 +141,7 @@ impl Endpoint {
                 Ok(())
             }
             (None, None, StartMode::Join { contacts }) => {
-                check_contacts(&contacts).map(|()| self.begin_joining(now, (id, abilities, offer), contacts, None))
+                tidy_contacts(&contacts).map(|contacts| self.begin_joining(now, (id, abilities, offer), contacts, None))
             }
             (None, None, StartMode::Bootstrap { members, settings }) => {
                 let names = Vec::from_iter(members.iter().filter_map(|member| member.name));
@@ -196,7 +203,7 @@ impl Endpoint {
 
         let (contacts, named) = (settings.other_initial_addresses(), self.named_bootstrap(id, group, names));
         if named.is_none() {
-            check_contacts(&contacts)?;
+            tidy_contacts(&contacts)?;
         }
         self.begin_joining(now, (id, abilities, offer), contacts, named);
         Ok(())
@@ -316,11 +323,19 @@ impl Endpoint {
     }
 }
 
-fn check_contacts(contacts: &[String]) -> Result<(), StartRefusal> {
+fn tidy_members(members: &[MemberSpec]) -> Result<Vec<MemberSpec>, String> {
+    let tidy = |member: &MemberSpec| match Address::tidy(&member.address) {
+        Ok(address) => Ok(MemberSpec { address, ..member.clone() }),
+        Err(error) => Err(format!("server {}: {error}", member.id)),
+    };
+    members.iter().map(tidy).collect()
+}
+
+fn tidy_contacts(contacts: &[String]) -> Result<Vec<String>, StartRefusal> {
     if contacts.is_empty() {
         return Err(StartRefusal::Invalid("joining requires the address of at least one member".into()));
     }
-    contacts.iter().try_for_each(|address| MemberSpec::check_address(address)).map_err(StartRefusal::Invalid)
+    contacts.iter().map(|address| Address::tidy(address).map_err(StartRefusal::Invalid)).collect()
 }
 
 /// Checks that a recovered server is an initial member. Recovery makes this server the only voter, even if it was a

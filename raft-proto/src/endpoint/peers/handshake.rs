@@ -36,6 +36,7 @@ impl Peers {
         self.check_presence_soon();
         self.close_older(id, peer, effects);
         self.forget_earlier_rejection(id);
+        self.forget_failure(id);
 
         let Some(stream) = self.streams.get_mut(&id) else { return Established::Redundant };
         stream.useful_at = now;

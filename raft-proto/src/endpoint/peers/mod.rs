@@ -58,6 +58,8 @@ struct Link {
     /// Whether the last completed dial failed with "connection refused" and no handshake has succeeded since.
     is_refusing: bool,
     rejection: Option<Rejection>,
+    /// Why the last dial failed, if that is known.
+    failure: Option<String>,
 }
 
 impl Link {
@@ -70,6 +72,7 @@ impl Link {
             check: None,
             is_refusing: false,
             rejection: None,
+            failure: None,
         }
     }
 
@@ -90,6 +93,8 @@ struct Contact {
     /// The server that most recently responded at this address.
     leads_to: Option<ServerId>,
     rejection: Option<Rejection>,
+    /// Why the last dial failed, if that is known.
+    failure: Option<String>,
 }
 
 /// One connection to or from a peer.
@@ -389,7 +394,14 @@ impl Peers {
         if !self.contacts.iter().any(|contact| contact.address == address) {
             let backoff = Backoff::new(Backoff::MIN_DELAY, Backoff::MAX_DELAY, seed);
             self.next_dial_at.set(None);
-            self.contacts.push(Contact { address, backoff, dialed: None, leads_to: None, rejection: None });
+            self.contacts.push(Contact {
+                address,
+                backoff,
+                dialed: None,
+                leads_to: None,
+                rejection: None,
+                failure: None,
+            });
         }
     }
 

@@ -39,6 +39,7 @@ impl Peers {
 
     /// Records that the handshake failed for a reason that retrying does not fix. Ignores inbound connections.
     pub(crate) fn note_rejection(&mut self, connection: ConnectionId, reason: String) {
+        self.forget_failure(connection);
         if self.peer_at(connection).is_none()
             && let Some(rejection) = self.rejection_at(connection)
         {
@@ -71,6 +72,32 @@ impl Peers {
     pub(super) fn forget_earlier_rejection(&mut self, connection: ConnectionId) {
         if let Some(rejection) = self.rejection_at(connection) {
             rejection.take_if(|rejection| rejection.connection != connection);
+        }
+    }
+
+    /// Records why a dial did not reach a server.
+    pub(crate) fn note_failure(&mut self, connection: ConnectionId, reason: String) {
+        if let Some(failure) = self.failure_at(connection) {
+            *failure = Some(reason);
+        }
+    }
+
+    /// Records that a dial has reached a server.
+    pub(super) fn forget_failure(&mut self, connection: ConnectionId) {
+        self.failure_at(connection).map(Option::take);
+    }
+
+    /// Returns a member's address, followed by the reason why it could not be reached. `id` is `None` for a contact.
+    pub(crate) fn describe_unreached(&self, id: Option<ServerId>, address: &str) -> String {
+        let of_link = || self.links.get(&id?)?.failure.as_ref();
+        let of_contact = || self.contacts.iter().find(|contact| contact.address == address)?.failure.as_ref();
+        of_link().or_else(of_contact).map_or_else(|| address.into(), |reason| format!("{address}: {reason}"))
+    }
+
+    fn failure_at(&mut self, connection: ConnectionId) -> Option<&mut Option<String>> {
+        match self.streams.get(&connection)?.dialed? {
+            (Some(id), _) => Some(&mut self.links.get_mut(&id)?.failure),
+            (None, _) => Some(&mut self.contact_at(connection)?.failure),
         }
     }
 

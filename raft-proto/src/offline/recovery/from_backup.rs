@@ -17,8 +17,8 @@ use crate::storage::{
 };
 use crate::stored::BootstrapEntry;
 use crate::types::{
-    BlockingDisk, ClusterId, Configuration, Format, GroupId, Lineage, Mark, Member, Origin, Priority, RecoveryOptions,
-    Revision, ServerId, ServerName, WallTime, check_address,
+    Address, BlockingDisk, ClusterId, Configuration, Format, GroupId, Lineage, Mark, Member, Origin, Priority,
+    RecoveryOptions, Revision, ServerId, ServerName, WallTime,
 };
 
 /// Describes the server that a restore creates.
@@ -101,11 +101,11 @@ impl<'a> Restore<'a> {
     /// Fails if the request is invalid or a disk operation fails.
     pub fn open(
         disk: &'a mut dyn BlockingDisk,
-        request: RestoreRequest,
+        mut request: RestoreRequest,
         seed: [u8; 32],
     ) -> Result<Self, RestoreRefusal> {
         check_options(request.options).map_err(|refusal| RestoreRefusal::Invalid(refusal.to_string()))?;
-        request.address.as_deref().map_or(Ok(()), check_address).map_err(RestoreRefusal::Invalid)?;
+        request.address = request.address.as_deref().map(Address::tidy).transpose().map_err(RestoreRefusal::Invalid)?;
         let max_bytes = Member::MAX_METADATA_BYTES;
         if request.metadata.as_ref().is_some_and(|metadata| metadata.len() > max_bytes) {
             return Err(RestoreRefusal::Invalid(format!("metadata must be at most {max_bytes} bytes")));

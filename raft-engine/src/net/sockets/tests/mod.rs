@@ -555,7 +555,19 @@ fn dialing_an_unresponsive_host_fails_after_one_second() {
     dialling.dial(DIALED, "localhost:1");
     dialling.sockets.resolved((DIALED, Ok(vec![silent])), &mut dialling.events);
     dialling.sockets.tick(Time(0) + Duration::from_secs(1), &mut dialling.events);
-    assert_eq!(dialling.events, [Event::Closed { connection: DIALED, refused: false }]);
+    let failed = Event::DialFailed { connection: DIALED, reason: "the host is unreachable or does not respond".into() };
+    assert_eq!(dialling.events, [failed, Event::Closed { connection: DIALED, refused: false }]);
+}
+
+#[test]
+fn a_name_that_does_not_resolve_is_reported() {
+    let mut dialling = Side::new();
+    dialling.dial(DIALED, "localhost:1");
+    dialling.sockets.resolved((DIALED, Err("unknown name".into())), &mut dialling.events);
+    let failed =
+        Event::DialFailed { connection: DIALED, reason: "the host name does not resolve: unknown name".into() };
+    assert_eq!(dialling.events, [failed, Event::Closed { connection: DIALED, refused: false }]);
+    assert!(format!("{:?}", dialling.sockets.take_host_events()).contains("localhost:1: unknown name"));
 }
 
 #[test]
@@ -583,7 +595,7 @@ fn remote_addresses_are_dialed_only_if_allowed() {
     }
 
     let closed = |event: &Event| matches!(event, Event::Closed { connection: DIALED, refused: false });
-    assert!(side.events.len() == 2 && side.events.iter().all(closed), "{:?}", side.events);
+    assert!(side.events.len() == 4 && side.events.iter().skip(1).step_by(2).all(closed), "{:?}", side.events);
     let host_events = side.sockets.take_host_events();
     let is_about = |host_event: &HostEvent| format!("{host_event:?}").contains("cannot connect to 192.0.2.1:9");
     assert!(host_events.len() == 1 && is_about(&host_events[0]), "each address is reported once: {host_events:?}");

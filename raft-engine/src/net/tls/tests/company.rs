@@ -52,6 +52,28 @@ impl Company {
         std::fs::write(self.path(&format!("{name}.pem")), pem("CERTIFICATE", certificate.der()) + &chain).unwrap();
         std::fs::write(self.path(&format!("{name}.key")), pem("PRIVATE KEY", &key.serialize_der())).unwrap();
     }
+
+    /// Issues a chain with these periods in seconds since the Unix epoch: the holder's, and then each intermediate's.
+    #[allow(dead_code, reason = "only some of the tests that include this file need it")]
+    pub(crate) fn issue_for(&self, name: &str, uri: &str, periods: &[(u64, u64)]) {
+        let time = |seconds| date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds);
+        let (mut lowest, mut chain) = (None, String::new());
+        for (at, &(from, until)) in periods.iter().enumerate().rev() {
+            let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+            (params.not_before, params.not_after) = (time(from), time(until));
+            if at == 0 {
+                params.subject_alt_names = vec![SanType::URI(uri.try_into().unwrap())];
+                std::fs::write(self.path(&format!("{name}.key")), pem("PRIVATE KEY", &key.serialize_der())).unwrap();
+            } else {
+                params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+                params.distinguished_name.push(rcgen::DnType::CommonName, format!("intermediate {at}"));
+            }
+            let certificate = params.signed_by(&key, lowest.as_ref().unwrap_or(&self.issuer)).unwrap();
+            chain.insert_str(0, &pem("CERTIFICATE", certificate.der()));
+            lowest = Some(Issuer::new(params, key));
+        }
+        std::fs::write(self.path(&format!("{name}.pem")), chain).unwrap();
+    }
 }
 
 /// Encodes `der` in PEM format (RFC 7468).

@@ -1,6 +1,7 @@
 //! Tests that connect two TLS sessions in memory.
 
 mod company;
+mod files;
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -325,9 +326,10 @@ fn a_certificate_from_any_authority_carries_its_groups_and_expiry() {
 
     // The start of December 31, 2200.
     let expires_at = Some(WallTime(0) + Duration::from_secs(84_370 * 24 * 3600));
+    let due_at = Some(WallTime(0) + Duration::from_secs(84_356 * 24 * 3600));
     let groups = Some(vec![GroupId(2), GroupId(7)]);
     assert_eq!(acceptor.peer(), Ok(web.subject));
-    assert_eq!(acceptor.session.restrictions(&member), Ok(Restrictions { groups, expires_at }));
+    assert_eq!(acceptor.session.restrictions(&member), Ok(Restrictions { groups, expires_at, due_at }));
     assert_eq!(dialer.session.restrictions(&member), Ok(Restrictions::default()));
 }
 

@@ -13,7 +13,11 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const START: WallTime = WallTime(1 << 60);
 
 fn expiring(period: Duration) -> Restrictions {
-    Restrictions { groups: None, expires_at: Some(START + period) }
+    Restrictions {
+        groups: None,
+        expires_at: Some(START + period),
+        due_at: Some(START + period.saturating_sub(14 * DAY)),
+    }
 }
 
 impl Cluster {
@@ -79,7 +83,8 @@ impl Cluster {
 #[test]
 fn credentials_are_valid_only_for_their_groups() {
     let mut cluster = Cluster::new(1);
-    let (other, only) = (GroupId(GROUP.0 + 1), |groups| Restrictions { groups: Some(groups), expires_at: None });
+    let (other, only) =
+        (GroupId(GROUP.0 + 1), |groups| Restrictions { groups: Some(groups), ..Restrictions::default() });
     assert!(matches!(cluster.greet_client(0, "web", only(vec![other, GROUP])).1, Heard::Welcome { .. }));
 
     let (_, greeting) = cluster.greet_client(1, "web", only(vec![other]));
