@@ -29,7 +29,8 @@ wait_for .status.observedGeneration "$generation"
 while :; do
     revision=$(field .status.updateRevision)
     selector="app=$name,controller-revision-hash,controller-revision-hash!=$revision"
-    pods=$(kubectl --namespace "$namespace" get pods --selector "$selector" --output 'jsonpath={.items[*].metadata.name}')
+    pods=$(kubectl --namespace "$namespace" get pods --selector "$selector" \
+        --output 'jsonpath={.items[*].metadata.name}')
     [ -n "$pods" ] || break
 
     for pod in $pods; do

@@ -85,7 +85,8 @@ impl Arguments {
 #[command(next_help_heading = "Options for running servers")]
 pub(crate) struct Target {
     /// Peer address of a server. List several, separated by commas, in case some are down
-    #[arg(long, global = true, env = "RAFT_ADDRESS", value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
+    #[arg(long, global = true, env = "RAFT_ADDRESS", value_name = "HOST:PORT")]
+    #[arg(value_delimiter = ',', value_parser = address)]
     pub(crate) address: Vec<String>,
     /// Cluster name
     #[arg(long, global = true, env = "RAFT_CLUSTER", value_name = "NAME")]
@@ -690,7 +691,7 @@ fn address(text: &str) -> Result<String, String> {
 fn time(text: &str) -> Result<SystemTime, &'static str> {
     let ago = period(text).ok().and_then(|period| SystemTime::now().checked_sub(period));
     ago.or_else(|| OffsetDateTime::parse(text.trim(), &Rfc3339).ok().map(SystemTime::from)).ok_or(
-        "expected a time with Z or an offset, such as 2030-01-31T17:00:00Z or 2030-01-31T19:00:00+02:00, or a \
+        "expected an RFC 3339 time, such as 2030-01-31T17:00:00Z or 2030-01-31T19:00:00+02:00, or a \
              period before now, such as 2h or 30m",
     )
 }

@@ -65,6 +65,12 @@ pub(crate) fn change(target: &Target, change: Change, output: Output) -> Result<
         }
         Change::Move { id, member_address: address, .. } => {
             let id = resolve(target, id)?;
+            let members = answered(target, Scope::Reachable)?.configuration;
+            let mut others = members.iter().flat_map(|it| &it.members).filter(|member| member.id != ServerId(id));
+            if let Some(other) = others.find(|member| member.address == address) {
+                let problem = format!("server {} has that address: if it has moved too, move it first", other.id);
+                return Err(Failure::usage(problem));
+            }
             let text = format!("server {id} now has address {address}");
             change_members(vec![MemberChange::SetAddress { id: ServerId(id), address }], text)
         }

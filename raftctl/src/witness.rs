@@ -151,8 +151,8 @@ fn read(file: &Path, output: Output) -> Result<Config, String> {
     {
         let (name, value) = line.split_once('=').ok_or(format!("line {number}: expected NAME=VALUE"))?;
         // Either could also be part of a path or a name, and a guess could make the witness start empty.
-        if value.contains(" #") || value.contains("\t#") {
-            return Err(format!("line {number}: a comment must be on a line of its own"));
+        if value.split([' ', '\t']).skip(1).any(|word| word.starts_with(['#', ';'])) {
+            return Err(format!("line {number}: a comment must be on a line of its own, after a #"));
         }
         if value.trim_start().starts_with(['"', '\'']) {
             return Err(format!("line {number}: write the value without quotes"));

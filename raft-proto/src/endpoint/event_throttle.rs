@@ -55,7 +55,7 @@ pub enum Topic {
     Evaluation(GroupId),
     /// The connection should be encrypted but is not.
     Plaintext,
-    /// The peer's host name cannot be resolved.
+    /// The peer's address is malformed, or its host name cannot be resolved.
     Lookup,
     /// A voter is missing from the `initial_members` setting.
     InitialMembers,

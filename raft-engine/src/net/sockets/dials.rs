@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use mio::net::TcpStream;
 use raft_proto::endpoint::{About, ConnectionId, Event, Topic};
-use raft_proto::types::Time;
+use raft_proto::types::{Address, Time};
 
 use super::super::resolve::Resolved;
 use super::connection::{Connection, Layer, State, Untried};
@@ -44,6 +44,14 @@ impl Sockets {
         is_retry: bool,
         events: &mut Vec<Event>,
     ) {
+        // A group may have stored an address before addresses were checked.
+        let address = match Address::tidy(&address) {
+            Ok(address) => address,
+            Err(reason) => {
+                self.failure = Some((id, true, reason));
+                return self.give_up(id, false, events);
+            }
+        };
         if let Ok(address) = address.parse::<SocketAddr>() {
             let addresses = vec![(address, Time::NEVER)].into_iter();
             return self.try_addresses(id, addresses, !is_of_unknown_peer, false, events);

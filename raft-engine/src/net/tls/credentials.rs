@@ -161,14 +161,24 @@ impl Credentials {
             return Err(format!("the new certificate or one of its intermediates {problem}, or the clock is wrong"));
         }
 
-        // Where both sides share an authority, a certificate from another one is a mistake.
-        let is_foreign = |it: &Self| {
+        // The other side's authorities are not known here, but it trusts that of the current certificate.
+        let is_unlisted = |it: &Self| {
             self.trust.check(&it.presented, Side::Acceptor, now).is_err_and(|error| is_of_other_issuer(&error))
         };
-        if is_foreign(self) && !is_foreign(current) && current.validity.problem(now).is_none() {
-            return Err("the new certificate is from an authority that is not in tls_ca, unlike the current one".into());
+        let has_same_issuer = is_unlisted(current) && self.root_name() == current.root_name();
+        if is_unlisted(self) && !has_same_issuer && current.validity.problem(now).is_none() {
+            return Err(
+                "the new certificate is from another authority than the current one, and that is not in tls_ca: \
+                        if this is intended, restart the process"
+                    .into(),
+            );
         }
         Ok(())
+    }
+
+    /// The name of the authority at which the presented chain ends.
+    fn root_name(&self) -> Option<Vec<u8>> {
+        Some(webpki::EndEntityCert::try_from(self.presented.last()?).ok()?.issuer().to_vec())
     }
 
     /// Returns a warning for the application if the presented chain is not currently valid or will expire soon.

@@ -15,8 +15,8 @@ use crate::endpoint::start_refusal::StartRefusal;
 use crate::raft::{Raft, Restored};
 use crate::stored::{Decoded, Standing, StoredGroup, lineage_of};
 use crate::types::{
-    Address, Entry, FIRST_INDEX, FirstState, GroupId, GroupSettings, MemberRole, Position, QuorumRecovery, Reached,
-    Revision, ServerName, SupportedVersions, Time, Version,
+    Address, Configuration, Entry, FIRST_INDEX, FirstState, GroupId, GroupSettings, MemberRole, Position,
+    QuorumRecovery, Reached, Revision, ServerName, SupportedVersions, Time, Version,
 };
 
 impl Endpoint {
@@ -88,15 +88,12 @@ impl Endpoint {
                 None
             }
             StartMode::Bootstrap { members, settings } => {
-                let with = |members| Bootstrapping::new(&me.cluster, id, me.id, members, settings.clone());
-                let given = with(members.clone()).map_err(StartRefusal::Invalid)?;
-                // A group that was created with a malformed address must start, so that the address can be corrected.
-                let is_stored = stored.is_some_and(|(_, decoded)| decoded.bootstrap.digest() == given.digest);
-                Some(if is_stored {
-                    given
-                } else {
-                    tidy_members(members).and_then(with).map_err(StartRefusal::Invalid)?
-                })
+                let first = stored.map(|(_, decoded)| decoded.bootstrap.configuration());
+                let members = tidy_members(members, first).map_err(StartRefusal::Invalid)?;
+                Some(
+                    Bootstrapping::new(&me.cluster, id, me.id, members, settings.clone())
+                        .map_err(StartRefusal::Invalid)?,
+                )
             }
             _ => None,
         };
@@ -320,13 +317,28 @@ impl Endpoint {
         if let Err(reason) = check_voters(cx.settings, voters.map(|voter| (voter.id, voter.name))) {
             cx.warn_about(me, Topic::InitialMembers, reason);
         }
+        for member in &members {
+            if let Err(error) = Address::tidy(&member.address) {
+                let text = format_args!(
+                    "server {} cannot be reached, because {error}. Correct it with `raftctl move`",
+                    member.id
+                );
+                cx.warn_about(member.id, Topic::Lookup, text);
+            }
+        }
     }
 }
 
-fn tidy_members(members: &[MemberSpec]) -> Result<Vec<MemberSpec>, String> {
-    let tidy = |member: &MemberSpec| match Address::tidy(&member.address) {
-        Ok(address) => Ok(MemberSpec { address, ..member.clone() }),
-        Err(error) => Err(format!("server {}: {error}", member.id)),
+/// Checks and trims the addresses of the initial members. If the group was created with a malformed one in `first`, that
+/// stays its argument, so that the group starts whether or not the application has corrected it.
+fn tidy_members(members: &[MemberSpec], first: Option<&Configuration>) -> Result<Vec<MemberSpec>, String> {
+    let tidy = |member: &MemberSpec| {
+        let stored = first.and_then(|first| first.member(member.id)).map(|stored| &stored.address);
+        let address = match stored.filter(|stored| Address::tidy(stored).as_ref() != Ok(stored)) {
+            Some(malformed) => malformed.clone(),
+            None => Address::tidy(&member.address).map_err(|error| format!("server {}: {error}", member.id))?,
+        };
+        Ok(MemberSpec { address, ..member.clone() })
     };
     members.iter().map(tidy).collect()
 }
@@ -405,4 +417,35 @@ fn check_restart(
         return Err(StartRefusal::DiscardedState { group: id, applied });
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{Identity, Member, Priority, ServerId};
+
+    #[test]
+    fn a_group_that_was_created_with_a_malformed_address_keeps_it_as_its_argument() {
+        let address = |given: &str, stored: Option<&str>| {
+            let member = |address: &str| Member {
+                id: ServerId(1),
+                identity: Identity([1; 16]),
+                role: MemberRole::Voter,
+                priority: Priority::DEFAULT,
+                address: address.into(),
+                metadata: Vec::new(),
+                name: None,
+                is_witness: false,
+            };
+            let first = stored.map(|it| Configuration { members: vec![member(it)], ..Configuration::default() });
+            tidy_members(&[MemberSpec::new(ServerId(1), given)], first.as_ref()).ok().map(|mut it| it.remove(0).address)
+        };
+
+        assert_eq!(address("tcp://a:1", None), None);
+        assert_eq!(address(" a:1", Some("a:1")).as_deref(), Some("a:1"));
+        assert_eq!(address("b:1", Some("a:1")).as_deref(), Some("b:1"));
+        for stored in ["tcp://a:1", " a:1"] {
+            assert_eq!([stored, "a:1"].map(|given| address(given, Some(stored)).unwrap()), [stored; 2]);
+        }
+    }
 }

@@ -138,6 +138,16 @@ fn servers_and_clients_may_have_separate_authorities() {
     let (dialer, acceptor) = handshake(&web, &load(&port, &owner(1)));
     assert_eq!((dialer.peer(), acceptor.peer()), (Ok(server(1)), Ok(client().subject)));
 
+    let (watch, _updates) = watch(port.clone(), Loaded::new(&port, &owner(1)).unwrap());
+    servers.issue("1", &["raft://shop/1"], 2091);
+    watch.reload().unwrap();
+    let stranger = Company::new();
+    stranger.issue("1", &["raft://shop/1"], 2092);
+    for name in ["1.pem", "1.key"] {
+        std::fs::copy(stranger.path(name), servers.path(name)).unwrap();
+    }
+    assert!(watch.reload().is_err_and(|error| error.contains("from another authority")));
+
     assert!(Loaded::new(&port, &owner(2)).is_err_and(|error| error.contains("not to server 2")));
     assert!(Loaded::new(&crossed(Sources::default(), &servers, "1", &clients), &owner(1)).is_err());
 }
