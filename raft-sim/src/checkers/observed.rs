@@ -193,7 +193,24 @@ pub(crate) fn check_observed(world: &mut World, server: usize, was_ready: bool) 
         let what = format!("server {server} has {longest} bytes queued for one connection, {all} for all");
         return Err(Violation::new("queues stay within their budgets", what));
     }
+    for group in changed.iter().copied().map(group_at) {
+        (0..world.profile.servers).for_each(|other| note_new_lineage(world, other, group));
+    }
     world.check(server, &Output::Iteration { groups: &changed })
+}
+
+/// Records that a server that a recovery left out has had no data, and has been added to the current lineage.
+fn note_new_lineage(world: &mut World, server: usize, group: usize) {
+    let is_current = |server: &usize| !world.invariants[group].was_left_behind(*server);
+    let lineage = |server| world.status_of(server, group)?.lineage;
+    if !is_current(&server)
+        && let Some(own) = lineage(server)
+        && let Some(leader) = world.leader(group).filter(is_current)
+        && lineage(leader) == Some(own)
+        && world.configuration_of(leader, group).is_some_and(|it| it.member(world.id_of(server)).is_some())
+    {
+        world.invariants[group].is_new(server);
+    }
 }
 
 /// Called once a majority has the bootstrap entry on disk. A server whose identity differs from the one in that

@@ -16,7 +16,7 @@ use crate::checkers::violation::Violation;
 use crate::cluster::extensions::{Extension, Key, Notice, Output};
 use crate::cluster::host::State;
 use crate::cluster::scheduled::{Due, Scheduled};
-use crate::cluster::{Checked, World, group_at, group_id};
+use crate::cluster::{Checked, World, group_id};
 use crate::faults::moments::Moment;
 use crate::random::Rng;
 use crate::run::trace::Kind;
@@ -127,11 +127,8 @@ impl Extension for Moves {
     }
 
     fn check(&mut self, world: &mut World, server: usize, output: &Output<'_>) -> Checked {
-        if let Output::Iteration { groups } = *output {
+        if let Output::Iteration { .. } = output {
             self.note_removals(world, server);
-            for group in groups.iter().copied().map(group_at) {
-                (0..world.profile.servers).for_each(|other| note_new_lineage(world, (other, group)));
-            }
             let has_returned = |&(other, group): &Replica| other == server && world.observed(server, group).is_some();
             world.coverage.rejoins += self.away.extract_if(.., has_returned).count() as u64;
         }
@@ -146,20 +143,6 @@ pub(crate) fn was_asked_to_discard(world: &World, server: usize, group: usize) -
 /// Whether an application has ever removed its own state because the group was discarded.
 pub(crate) fn has_removed_state(world: &World, server: usize, group: usize) -> bool {
     world.extensions.get(MOVES).is_some_and(|moves| moves.emptied.contains(&(server, group)))
-}
-
-/// Records that a server that a recovery left out has had no data, and has been added to the current lineage.
-fn note_new_lineage(world: &mut World, (server, group): Replica) {
-    let is_current = |server: &usize| !world.invariants[group].was_left_behind(*server);
-    let lineage = |server| world.status_of(server, group)?.lineage;
-    if !is_current(&server)
-        && let Some(own) = lineage(server)
-        && let Some(leader) = world.leader(group).filter(is_current)
-        && lineage(leader) == Some(own)
-        && world.configuration_of(leader, group).is_some_and(|it| it.member(world.id_of(server)).is_some())
-    {
-        world.invariants[group].is_new(server);
-    }
 }
 
 pub(super) fn is_discarded(world: &World, (server, group): Replica) -> bool {
