@@ -74,7 +74,7 @@ fn an_expired_certificate_is_rejected_until_it_is_replaced() {
     ];
 
     let cluster = Cluster::new(3, &settings);
-    has_event(&cluster.nodes[2], "its certificate is not currently valid");
+    has_event(&cluster.nodes[2], "its certificate has expired");
     has_event(&cluster.nodes[0], "the certificate has expired");
     // A new group needs all its members.
     assert!(cluster.nodes.iter().all(|node| !node.is_leader()));

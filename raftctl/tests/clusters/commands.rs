@@ -189,7 +189,8 @@ fn invalid_arguments_and_credentials_are_explained() {
     cluster.ask(1, "status --cluster other").says(3, &["Check --cluster and --secret-file"]);
     cluster.ask(1, "remove 2 --cluster other").says(1, &["Check --cluster and --secret-file"]);
     RunResult::of(cluster.command(1, "status").env_remove("RAFT_SECRET_FILE")).says(3, &["secret"]);
-    cluster.ask(1, "status --address no-port").says(3, &["cannot be reached"]);
+    cluster.ask(1, "status --address no-port").says(2, &["expected HOST:PORT"]);
+    cluster.ask(1, &format!("move 2 {}", cluster.address(3))).says(2, &["server 3 has that address"]);
     cluster.ask(1, "snapshot --address a:1,b:2").says(2, &["one server"]);
 }
 

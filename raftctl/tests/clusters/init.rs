@@ -6,11 +6,11 @@ use raft_tests::wait::until;
 
 use crate::cluster::{Cluster, RunResult};
 
-/// Starts a named server. Its peers' addresses are written as single numbers, which only the resolver understands.
+/// Starts a named server. Its peers' addresses have the host 0.0.0.0, which leads to this machine.
 fn start(cluster: &mut Cluster, slot: u64, directory: &str) {
     let member = |slot| {
         let address: SocketAddrV4 = cluster.address(slot).parse().unwrap();
-        format!("s{slot}={}:{}", address.ip().to_bits(), address.port())
+        format!("s{slot}=0.0.0.0:{}", address.port())
     };
     let mut config = cluster.named_config(slot, &format!("{directory}-{slot}"));
     config.set("initial_members", &[1, 2, 3].map(member).join(",")).unwrap();

@@ -13,11 +13,15 @@ pub(crate) struct Company {
 
 impl Company {
     pub(crate) fn new() -> Self {
+        Self::named("Company")
+    }
+
+    pub(crate) fn named(name: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(rcgen::DnType::CommonName, directory.path().display().to_string());
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
         let certificate = params.self_signed(&key).unwrap();
         std::fs::write(directory.path().join("ca.pem"), pem("CERTIFICATE", certificate.der())).unwrap();
         Self { directory, issuer: Issuer::new(params, key) }

@@ -141,7 +141,7 @@ fn servers_and_clients_may_have_separate_authorities() {
     let (watch, _updates) = watch(port.clone(), Loaded::new(&port, &owner(1)).unwrap());
     servers.issue("1", &["raft://shop/1"], 2091);
     watch.reload().unwrap();
-    let stranger = Company::new();
+    let stranger = Company::named("Stranger");
     stranger.issue("1", &["raft://shop/1"], 2092);
     for name in ["1.pem", "1.key"] {
         std::fs::copy(stranger.path(name), servers.path(name)).unwrap();
