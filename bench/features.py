@@ -64,7 +64,8 @@ class Features:
     def new_server(self) -> Iterator[list[float]]:
         def p99_ms(build: Programs) -> float:
             with Servers(build.servers / "bench-node", self._config) as servers:
-                return float(servers.settled()[0].ask(f"run 256 4096 {RUN_MS}")["p99_us"] / 1000)
+                result = servers.settled()[0].ask(f"run 256 4096 {RUN_MS}")
+            return float(result["p99_us"] / 1000)
 
         return self._for_builds(p99_ms)
 

@@ -231,7 +231,9 @@ impl Volumes {
         }
         // The copy in a restored directory is not observed until its server starts.
         let has_last_copy = |group: &Invariants| {
-            group.committed() > FIRST_INDEX && !others.iter().any(|&it| group.has_bootstrap_entry(it))
+            // A recovery may have kept nothing but the bootstrap entry.
+            let is_created = group.committed() > FIRST_INDEX || world.coverage.quorum_losses > 0;
+            is_created && !others.iter().any(|&it| group.has_bootstrap_entry(it))
         };
         let is_last = world.invariants.iter().any(has_last_copy);
         let is_kept =

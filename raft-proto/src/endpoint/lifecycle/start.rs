@@ -329,8 +329,8 @@ impl Endpoint {
     }
 }
 
-/// Checks and trims the addresses of the initial members. If the group was created with a malformed one in `first`, that
-/// stays its argument, so that the group starts whether or not the application has corrected it.
+/// Checks and trims the addresses of the initial members. If the group was created with a malformed one in `first`,
+/// that stays its argument, so that the group starts whether or not the application has corrected it.
 fn tidy_members(members: &[MemberSpec], first: Option<&Configuration>) -> Result<Vec<MemberSpec>, String> {
     let tidy = |member: &MemberSpec| {
         let stored = first.and_then(|first| first.member(member.id)).map(|stored| &stored.address);
