@@ -79,8 +79,8 @@ impl Credentials {
         let failed = |error: Error| match error {
             Error::InconsistentKeys(_) => "tls_key does not match the certificate in tls_certificate".to_owned(),
             Error::General(_) => {
-                "tls_key has an unsupported type or is damaged: use ECDSA with P-256 or P-384, Ed25519, \
-                                  or RSA with 2048 to 4096 bits"
+                "tls_key has an unsupported type or is damaged: use ECDSA with P-256 or P-384, Ed25519, or RSA \
+                 with 2048 to 4096 bits"
                     .to_owned()
             }
             error => format!("tls_certificate cannot be used: {}", explain(&error)),
@@ -169,7 +169,7 @@ impl Credentials {
         if is_unlisted(self) && !has_same_issuer && current.validity.problem(now).is_none() {
             return Err(
                 "the new certificate is from another authority than the current one, and that is not in tls_ca: \
-                        if this is intended, restart the process"
+                 if this is intended, restart the process"
                     .into(),
             );
         }
