@@ -260,7 +260,7 @@ fn a_kept_state_is_not_judged_by_the_digest_in_another_servers_snapshot() {
             hashes_end: 0,
         };
         let file = crate::types::FileName("snapshot".into());
-        replica.executor.push(Work::Restore { file, meta: meta.into(), with_host, has_diverged: false });
+        replica.executor.push(Work::Restore { file, meta, with_host, has_diverged: false });
         replica.executor.next(Time(0), &mut Seen::default()).unwrap();
         replica.executor.complete(TaskResult::Restore(Ok(sessions.clone().into())), &mut Seen::default());
 
