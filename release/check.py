@@ -4,9 +4,9 @@
     check.py NAME...    run only the checks whose names start with one of these words
     check.py --status   print the state of each check, and fail unless all are up to date
 
-The checks take many hours, so long campaigns are split into parts, and each result is written to `passed.json`
-immediately. Commit that file to continue on another machine. A result stays up to date until the check's command or one
-of its input files changes, so a late fix reruns only the checks that it could affect.
+The checks take many hours, so long campaigns are split into parts, and each result is written immediately to
+`build/release-checks/passed.json`, which Git ignores. A result stays up to date until the check's command or one of its
+input files changes, so a late fix reruns only the checks that it could affect.
 """
 
 from __future__ import annotations
@@ -26,8 +26,6 @@ from typing import NamedTuple
 
 from stamp import ROOT
 
-RECORD = "release/passed.json"
-
 # Through these variables, the arguments of `make release-checks` would reach the make that runs a campaign.
 MAKE_VARIABLES = ("ARGS", "MAKEFLAGS", "MAKEOVERRIDES")
 
@@ -41,7 +39,7 @@ ENGINE = [*PROTOCOL, "raft-engine", "raft-coordination"]
 MUTANTS = [*ENGINE, "tests/Cargo.toml", "tests/mutants", "tests/servers", "tests/src"]
 # The corruption campaign is one of the endpoint's unit tests, which do not use those of the storage module.
 TORTURE = [*PROTOCOL, ":!raft-proto/src/storage/tests"]
-EVERYTHING = [".", f":!{RECORD}"]
+EVERYTHING = ["."]
 # None of the campaigns that depend on CODE uses these files.
 OTHER_TESTS = [":!tests/run.py", ":!tests/deployments", ":!tests/mutants", *WITHOUT_UNIT_TESTS]
 CODE = [*EVERYTHING, ":!*.md", ":!docs", ":!bench", ":!findings", ":!release", ":!site", ":!.ci", *OTHER_TESTS]
@@ -97,10 +95,12 @@ CHECKS = [
 
 
 class Record:
-    """The checks that have passed in a repository."""
+    """The checks that have passed in a checkout."""
 
     def __init__(self, root: Path):
-        self.root, self.file = root, root / RECORD
+        self.root = root
+        self.directory = root / "build/release-checks"
+        self.file = self.directory / "passed.json"
 
     @property
     def passed(self) -> dict[str, dict]:
@@ -127,7 +127,8 @@ class Record:
         try:
             changes = self.changes(result["commit"], check.inputs)
         except subprocess.CalledProcessError:
-            return f"it passed on {result['commit'][:8]}, which is not in this clone"
+            # Git eventually prunes a commit that was amended or rebased.
+            return f"it passed on {result['commit'][:8]}, which no longer exists"
         return f"{changes[0]} has changed since {result['commit'][:8]}" if changes else None
 
     def run(self, check: Check) -> str | None:
@@ -136,8 +137,8 @@ class Record:
         if changes := self.changes(commit, check.inputs):
             return f"{changes[0]} has uncommitted changes: commit them first"
 
-        log = self.root / "build/release-checks" / f"{check.name}.log"
-        log.parent.mkdir(parents=True, exist_ok=True)
+        self.directory.mkdir(parents=True, exist_ok=True)
+        log = self.directory / f"{check.name}.log"
         began = time.monotonic()
         environment = {name: value for name, value in os.environ.items() if name not in MAKE_VARIABLES}
         with log.open("w") as output:
@@ -163,7 +164,7 @@ class Record:
 
     def save(self, name: str, result: dict | None) -> None:
         """Store or remove one result. Neither a concurrent run nor an interruption can lose the other results."""
-        with (self.root / "build/passed.lock").open("w") as lock:
+        with self.file.with_suffix(".lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             passed = self.passed
             if result is None:

@@ -38,7 +38,6 @@ def root(tmp_path: Path) -> Path:
 
 def test_only_the_checks_that_a_change_could_affect_run_again(root: Path) -> None:
     assert resume(root, ENGINE, ALL) == (["engine", "all"], True)
-    commit(root, {})  # Committing the record does not invalidate it.
     assert resume(root, ENGINE, ALL) == ([], True)
 
     commit(root, {"release/README.md": "2"})
@@ -46,6 +45,11 @@ def test_only_the_checks_that_a_change_could_affect_run_again(root: Path) -> Non
     commit(root, {"engine/new.rs": "1"})
     assert resume(root, ENGINE, ALL) == (["engine", "all"], True)
     assert resume(root, ENGINE._replace(command=f"{ENGINE.command}; true"), ALL) == (["engine"], True)
+
+
+def test_a_run_leaves_nothing_to_commit(root: Path) -> None:
+    assert resume(root, ALL) == (["all"], True)
+    assert Record(root).git("status", "--porcelain") == ""
 
 
 @pytest.mark.parametrize("ending", ["false", "echo 'not run: a test, because of a tool'", "echo 2 >engine/log.rs"])
