@@ -46,7 +46,7 @@ exemptions! {
     OtherArguments: "operating/membership.md",
         "If the arguments differ, correct them and restart that server.";
     /// The operator enlarges a full disk when a log with small segments has used up its reserve.
-    ShortSegments: "operating/troubleshooting.md",
+    ShortSegments: "internals/disk-format.md",
         "With a `segment_bytes` below 512 KiB, votes and restarts may exhaust the reserve before a snapshot frees a \
          segment, and on btrfs or ZFS a restart may need more than the reserve";
     /// Slow state machines speed up when fault injection ends.

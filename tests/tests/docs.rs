@@ -1,4 +1,4 @@
-//! Checks that the files, tests and mutants referenced by docs/internals/protocol.md and docs/operating/security.md
+//! Checks that the files, tests and mutants referenced by docs/internals/protocol.md and docs/internals/security.md
 //! exist.
 
 use std::path::{Path, PathBuf};
@@ -73,7 +73,8 @@ fn checked(name: &str) -> String {
 
 #[test]
 fn every_guarantee_on_the_security_page_cites_a_test() {
-    let page = checked("docs/operating/security.md");
+    let page = checked("docs/internals/security.md");
+    assert!(page.contains("| Tested by |"), "the page has no table of guarantees");
     let promises = page.lines().filter(|line| line.starts_with("| ") && line.matches('|').count() == 5);
     for row in promises.filter(|row| !row.contains("| Tested by |")) {
         assert!(row.contains('`') || row.contains("nothing is promised"), "no test: {row}");
