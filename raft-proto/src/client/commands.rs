@@ -253,6 +253,9 @@ impl Commands {
         if is_oldest {
             self.pacing.record_oldest_answered(attempt);
         }
+        if end == End::Failed(NotApplied::Overloaded) {
+            self.pacing.record_overloaded(now, attempt, command.deadline);
+        }
         self.window.record(&end);
         let (may_be_applied, has_session_ended) = (command.may_be_applied, end == End::SessionEnded);
         let completion = match end {

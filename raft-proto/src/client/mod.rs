@@ -438,9 +438,8 @@ impl Client {
             }
             End::Session { .. } | End::ResultLost { .. } => shows_progress = true,
             End::Retry(reason) => {
-                use NotApplied::{Closed, DiskFull, DiskStalled, NotLeader, Removed, Stopped};
-                self.needs_leader |= matches!(reason, NotLeader { leader: Some(_) });
-                self.progress.refused(now, matches!(reason, Closed | Stopped | Removed | DiskStalled | DiskFull));
+                self.needs_leader |= matches!(reason, NotApplied::NotLeader { leader: Some(_) });
+                self.progress.refused(now, reason);
             }
             _ => {}
         }

@@ -125,6 +125,14 @@ impl Pacing {
         }
     }
 
+    /// Records that the member has found a command's time too short. The commands that wait behind it have hardly more,
+    /// so without skipping those, a client that sends one at a time would never reach one that can succeed.
+    pub(super) fn record_overloaded(&mut self, now: Time, attempt: Attempt, deadline: Time) {
+        if attempt.has_waited {
+            self.round_trip = now.since(attempt.at).max(deadline.since(attempt.at) / 2);
+        }
+    }
+
     /// Records the response to the oldest attempt in flight, even if it was not applied. The group's work on the others
     /// cannot have begun before that attempt.
     pub(super) fn record_oldest_answered(&mut self, oldest: Attempt) {
@@ -177,6 +185,16 @@ mod tests {
         }
         pacing.record_applied(at(5_001), oldest, 1);
         assert_eq!(pacing.time_for(1), Duration::from_millis(3));
+    }
+
+    #[test]
+    fn a_command_that_had_too_little_time_is_not_followed_by_another_such_command() {
+        let mut pacing = Pacing::default();
+        for left in [40, 400, 2_900] {
+            let attempt = pacing.begin(at(0), 0, LIMIT, true);
+            pacing.record_overloaded(at(60), attempt, at(left));
+            assert!(time_needed(pacing.take_round_trip(), 6 * LIMIT) > Duration::from_millis(left));
+        }
     }
 
     #[test]

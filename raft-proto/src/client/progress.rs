@@ -12,13 +12,16 @@
 
 use std::time::Duration;
 
-use crate::types::Time;
+use crate::types::{NotApplied, Time};
 
 /// The time within which a member must show progress. The client sends a probe after half of this time.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum progress timeout. A command with a short timeout reduces it, so that the client can still try another
 /// member.
 const MIN_PROGRESS_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long the client waits for a member that has no leader. If an election takes longer, the member is probably cut
+/// off, or no longer in the group.
+const ELECTION_TIME: Duration = Duration::from_millis(750);
 /// The maximum number of times that the progress timeout doubles. It doubles whenever the client abandons an
 /// unresponsive member, because the state machine may just be slow.
 const MAX_DOUBLINGS: u32 = 4;
@@ -80,11 +83,18 @@ impl Progress {
         now < self.busy_until
     }
 
-    /// Records that the member rejected a call. `is_hopeless` indicates that waiting for the member will not help.
-    pub(super) fn refused(&mut self, now: Time, is_hopeless: bool) {
+    /// Records that the member rejected a call.
+    pub(super) fn refused(&mut self, now: Time, reason: &NotApplied) {
+        use NotApplied::{Closed, DiskFull, DiskStalled, NotLeader, Removed, Stopped};
+        let leave_at = match reason {
+            Closed | Stopped | Removed | DiskStalled | DiskFull => now,
+            NotLeader { leader: None } => self.busy_until.max(now + ELECTION_TIME),
+            _ => now + PROGRESS_TIMEOUT,
+        };
+
         (self.has_refused, self.doublings) = (true, 0);
         if let Some(due) = &mut self.due {
-            due.leave_at = due.leave_at.min(if is_hopeless { now } else { now + PROGRESS_TIMEOUT });
+            due.leave_at = due.leave_at.min(leave_at);
         }
     }
 

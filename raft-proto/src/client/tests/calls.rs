@@ -311,6 +311,25 @@ fn a_client_stays_for_as_long_as_its_member_is_busy() {
 }
 
 #[test]
+fn a_client_soon_leaves_a_member_without_a_leader_unless_that_member_is_busy() {
+    for (is_busy, address) in [(false, "b:2"), (true, "a:1")] {
+        let mut scene = Scene::new();
+        scene.client.query(Tag::Submitted(1), "x".into(), Consistency::Stale, Time::NEVER, false);
+        scene.after(0);
+        let probe = scene.after(1_000).remove(0);
+        if is_busy {
+            scene.client.received(scene.now, scene.connection, frame(&Reply::Busy));
+        }
+        scene.answer(&probe, End::Retry(NotApplied::NotLeader { leader: None }));
+
+        scene.after(749);
+        assert_eq!(scene.address, "a:1");
+        scene.after(1);
+        assert_eq!(scene.address, address);
+    }
+}
+
+#[test]
 fn a_client_does_not_leave_between_two_long_queries() {
     let mut scene = Scene::new();
     for tag in [1, 2] {
