@@ -128,9 +128,10 @@ impl Pacing {
     /// Records that the member has found a command's time too short. The commands that wait behind it have hardly more,
     /// so without skipping those, a client that sends one at a time would never reach one that can succeed.
     pub(super) fn record_overloaded(&mut self, now: Time, attempt: Attempt, deadline: Time) {
-        if attempt.has_waited {
-            self.round_trip = now.since(attempt.at).max(deadline.since(attempt.at) / 2);
+        if !attempt.has_waited {
+            return;
         }
+        self.round_trip = now.since(attempt.at).max(deadline.since(attempt.at) / 2);
     }
 
     /// Records the response to the oldest attempt in flight, even if it was not applied. The group's work on the others

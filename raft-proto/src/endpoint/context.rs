@@ -137,7 +137,7 @@ pub(super) struct Machine {
     pub(super) is_evaluating: bool,
     /// Whether that call is taking long enough to be reported.
     pub(super) is_evaluation_long: bool,
-    /// The index of the last evaluated entry whose parts have been next in line for delivery.
+    /// The index of the last evaluated entry whose parts this server has appended, or has next in line for delivery.
     pub(super) parts_end: Index,
     pub(super) delivered: Delivered,
     /// Whether the state machine is being restored from a snapshot.

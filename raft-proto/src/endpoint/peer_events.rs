@@ -80,10 +80,13 @@ impl Endpoint {
             self.shared.peers.begin_heartbeats();
         }
         for peer in self.shared.peers.check_presence(now, &self.shared.settings) {
-            let concerned = self.groups.ids_where(|slot| slot.common.identity_of(peer).is_some());
-            for id in concerned {
-                self.groups.touch(id);
-            }
+            self.touch_groups_of(peer);
+        }
+    }
+
+    fn touch_groups_of(&mut self, peer: ServerId) {
+        for id in self.groups.ids_where(|slot| slot.common.identity_of(peer).is_some()) {
+            self.groups.touch(id);
         }
     }
 
@@ -248,6 +251,8 @@ impl Endpoint {
                 Some(&group) => self.with_group(now, group, |group, cx| group.snapshots.on_connected(cx, id)),
                 None => shared.peers.close(id, &mut shared.effects),
             },
+            // The handshake tells which format the peer supports, which may allow an upgrade.
+            Established::Accepted if peer.purpose == Purpose::Messages => self.touch_groups_of(peer.id),
             Established::Accepted | Established::Redundant => {}
         }
 

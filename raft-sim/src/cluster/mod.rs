@@ -198,8 +198,8 @@ pub(crate) enum Phase {
     Done,
 }
 
-/// Maximum number of steps in a run. Runs that terminate stay well below it.
-pub(crate) const MAX_STEPS: u64 = 400_000;
+/// Maximum number of steps in a run. The busiest runs, with several groups, fast disks and tiny logs, need about half.
+pub(crate) const MAX_STEPS: u64 = 1_000_000;
 
 impl World {
     /// Creates a cluster without extensions, in which nothing is scheduled. The trace keeps its last `keep` records.

@@ -276,10 +276,15 @@ impl Evaluation {
         let (now, entries) = (cx.now, if is_wanted && cx.check_open().is_ok() { entries } else { Vec::new() });
         let offsets = (0..).zip(&entries).filter(|(_, entry)| entry.kind == EntryKind::Effects);
         let offsets: Vec<u64> = offsets.map(|(offset, _)| offset).collect();
+        let has_parts = entries.iter().any(|entry| entry.kind == EntryKind::EffectPart);
         let Some(first) = cx.common.run(|raft| raft.append_evaluated(now, reservation, entries)).flatten() else {
             return appended;
         };
 
+        // The parts of a large effect are not a backlog, even while they are being read back from the log.
+        if let Some(offset) = offsets.last().filter(|_| has_parts) {
+            cx.common.machine.parts_end = first + offset;
+        }
         for offset in offsets {
             self.pop(cx, lane, Position { term: reservation.after.term, index: first + offset }, &mut appended);
         }

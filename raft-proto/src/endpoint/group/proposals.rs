@@ -94,7 +94,8 @@ impl Proposals {
             return;
         }
 
-        let commit = raft.commit_index();
+        // A diverged replica applies nothing until a leader sends it a snapshot, which a removed one never receives.
+        let commit = if raft.is_suspended() { 0 } else { raft.commit_index() };
         let is_committed =
             |it: &Appended| it.index <= commit && raft.term_at(it.index).is_some_and(|term| term == it.term);
         let (kept, lost): (Vec<_>, Vec<_>) = self.waiting.iter().copied().partition(is_committed);

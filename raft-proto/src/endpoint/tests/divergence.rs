@@ -422,6 +422,29 @@ fn a_replica_resynchronizes_once_and_then_stops() {
     assert!(cluster.has_stopped_diverged(different));
 }
 
+#[test]
+fn a_proposal_ends_if_its_server_diverges_and_receives_no_snapshot() {
+    let mut cluster = Cluster::checked_group(3);
+    let (_, different, _) = cluster.roles();
+    cluster.allow_resync(different);
+    cluster.deploy(different, OLD);
+    cluster.digests.insert(different, EDITED);
+    cluster.stalled_machine = Some((different, Vec::new()));
+    cluster.command_and_check();
+
+    // These are committed, but are more than the state machine is given at a time.
+    let tags = [(); 8].map(|()| {
+        let tag = cluster.propose_one(different, &vec![0; 1 << 20]);
+        cluster.advance(20);
+        tag
+    });
+    cluster.cut_off(different);
+    cluster.resume_machine();
+    cluster.advance(3_000);
+    assert!(cluster.status(different).divergence.is_some());
+    assert!(cluster.result_of(different, tags[7]).is_some());
+}
+
 /// A point-in-time recovery would otherwise bring the diverged state back.
 #[test]
 fn resynchronizing_replaces_the_snapshots_in_the_history() {

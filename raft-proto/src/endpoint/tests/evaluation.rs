@@ -485,6 +485,32 @@ fn a_witness_accepts_an_effect_that_is_larger_than_its_log_should_be() {
 }
 
 #[test]
+fn a_leader_stays_while_it_reads_back_a_large_effect() {
+    let mut cluster = Cluster::unstarted(3, 1, |_, settings| {
+        (settings.segment_bytes, settings.log_target_bytes) = (512 << 10, 1 << 20);
+        (settings.max_entry_bytes, settings.cache_bytes) = (4_096, 4_096);
+    });
+    cluster.evaluators.extend(1..=3);
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.wait_for_leader();
+    cluster.make_leader(1);
+
+    cluster.slow_log = Some((1, Vec::new()));
+    let tag = cluster.propose_together(1, &[(None, b"large")]);
+    cluster.advance(300);
+    cluster.slow_reads = Some(Vec::new());
+    cluster.complete_slow_work();
+    cluster.advance(500);
+    assert_eq!(cluster.leader(), Some(1));
+
+    while cluster.slow_reads.as_ref().is_some_and(|reads| !reads.is_empty()) {
+        cluster.complete_reads();
+        cluster.advance(10);
+    }
+    assert_eq!(cluster.results(1, tag), ["1"]);
+}
+
+#[test]
 fn a_version_limit_holds_back_the_switch() {
     let mut cluster = Cluster::with_evaluators(&[1, 2]);
     cluster.evaluators.insert(3);
