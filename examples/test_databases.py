@@ -87,7 +87,7 @@ class Service:
         for server in self.peers:
             self.wipe(server)
         (self.cluster.directory / "b").mkdir()
-        self.raftctl("restore", backup, "b/raft", "--name", "b")
+        self.raftctl("restore", backup, "b/raft", "--name", "b", "--only-this-server")
         for server in self.peers:
             self.start(server)
         self.wait_until_healthy()

@@ -598,6 +598,9 @@ pub(crate) struct Restore {
     /// Restore only these groups, separated by commas, so that other servers can restore the rest
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     pub(crate) groups: Vec<u64>,
+    /// Confirm that no other server restores the backup. Required unless this is the voter with the lowest name or ID
+    #[arg(long)]
+    pub(crate) only_this_server: bool,
     /// Address at which the other members connect to the server. Defaults to the address in the backup
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub(crate) member_address: Option<String>,

@@ -128,8 +128,8 @@ fn describe(path: &Path, report: &BackupReport) -> (Value, String) {
     }
     if !unchecked.is_empty() {
         text += &format!(
-            "These servers did not list their groups: {}. A group is missing if none of its members was asked, so \
-             give --address every server of the cluster.\n",
+            "These servers did not list their groups: {}. The groups above are complete, but any group that runs \
+             only on those servers is missing.\n",
             list(unchecked)
         );
     }
@@ -231,6 +231,7 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
         (*id, name.clone(), member_address.clone(), target.cluster.clone());
     options.metadata = metadata.clone().map(String::into_bytes);
     options.groups = arguments.groups.iter().copied().map(GroupId).collect();
+    options.is_only_server = arguments.only_this_server;
     options.recovery = RecoveryOptions::new(*revision_floor, *holders_gone);
     options.recovery.pauses_timers = arguments.pause_timers;
 
@@ -304,9 +305,9 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
         ),
     };
     let is_skipped = |id: &GroupId| groups.iter().all(|restored| restored.group != *id);
-    let skipped = match list(backup.groups.iter().map(|it| it.group).filter(is_skipped)) {
-        none if none.is_empty() => none,
-        skipped => format!("\n  Restore each of these groups on exactly one other server: {skipped}."),
+    let skipped = match &Vec::from_iter(backup.groups.iter().map(|it| it.group).filter(is_skipped))[..] {
+        [] => String::new(),
+        groups => format!("\n  Restore each of these groups on exactly one other server: {}.", list(groups)),
     };
     let unconfirmed = match &backup.unconfirmed[..] {
         [] => String::new(),
@@ -317,7 +318,8 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
          Revisions continue after {revision}.\n  What to do:\n    \
          1. {old}.\n    \
          2. Start this server with its groups and without application-managed state on disk. Check your data.\n    \
-         3. {others}{commands}{locks}{skipped}{omitted}{unconfirmed}{}{}",
+         3. {others}{commands}\n    \
+         4. Revoke any client again that you have revoked since the backup.{locks}{skipped}{omitted}{unconfirmed}{}{}",
         quoted(directory.display()),
         name.as_ref().map_or(server.to_string(), plain),
         began(&backup),

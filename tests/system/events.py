@@ -414,9 +414,8 @@ class Procedures(Stage):
             survivor.lose_directory()
             survivor.id, survivor.contacts = backup.identities[survivor]
             who = ["--id", survivor.id] if survivor.id else ["--name", survivor.name]
-            self.deployment.raftctl(
-                "restore", backup.file, survivor.name, *who, "--member-address", survivor.address, "--holders-gone"
-            )
+            who += ["--member-address", survivor.address, "--only-this-server"]
+            self.deployment.raftctl("restore", backup.file, survivor.name, *who, "--holders-gone")
         self.check_survivors(backup.began, backup.ended)
 
     def recover(self, survivor: Server, group: int, *how: object) -> None:

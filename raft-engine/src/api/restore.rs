@@ -39,6 +39,9 @@ pub struct RestoreOptions {
     /// The groups to restore, or none for all of them. The others can be restored on other servers, and cannot start
     /// empty on this one.
     pub groups: Vec<GroupId>,
+    /// Confirms that no other server restores this backup, which would split the cluster. Without this, only the voter
+    /// with the lowest name or ID can restore a whole backup into its original cluster.
+    pub is_only_server: bool,
     /// The same options as for [`recover_quorum`](crate::offline::recover_quorum).
     pub recovery: RecoveryOptions,
 }
@@ -201,6 +204,7 @@ fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRe
 
     let metadata = options.metadata.clone().or((cluster != original).then(Vec::new));
     let groups = (!options.groups.is_empty()).then(|| options.groups.clone());
+    let is_only_server = options.is_only_server || groups.is_some() || cluster != original;
     let (address, options) = (options.address.clone(), options.recovery);
     let newest_format = crate::config::default_settings().newest_format;
     Ok(RestoreRequest {
@@ -211,6 +215,7 @@ fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRe
         address,
         metadata,
         groups,
+        is_only_server,
         options,
         clock: Clock::new().wall().1,
     })

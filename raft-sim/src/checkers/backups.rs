@@ -100,6 +100,7 @@ pub(crate) fn restore(
         address: Some(address),
         metadata: None,
         groups: None,
+        is_only_server: true,
         options: RecoveryOptions::new(revision_floor, false),
         clock,
     };

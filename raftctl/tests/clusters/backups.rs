@@ -65,6 +65,21 @@ fn follower_backup_contains_all_acknowledged_commands_and_empty_servers_join_aft
 }
 
 #[test]
+fn a_restore_that_is_run_on_every_server_succeeds_on_one() {
+    let cluster = Cluster::new();
+    let file = cluster.back_up(1);
+    for (id, more) in [(1, ""), (2, ""), (3, ""), (4, "--member-address 127.0.0.1:1")] {
+        let directory = cluster.file(&format!("restored-{id}"));
+        let result = run(&format!("restore {file} {directory} --id {id} {more}"));
+        match id {
+            1 => assert!(!result.says(0, &[]).text.contains("one other server"), "{}", result.text),
+            _ => _ = result.says(1, &["only one server may restore a backup", "Restore it as server 1"]),
+        }
+        assert_eq!(fs::exists(directory).unwrap(), id == 1);
+    }
+}
+
+#[test]
 fn the_advice_after_a_restore_brings_back_servers_with_fixed_ids() {
     let mut cluster = Cluster::new();
     let file = cluster.back_up(1);
@@ -110,7 +125,9 @@ fn named_servers_join_automatically_after_restore() {
 
     run(&format!("restore {file} {} --id {id}", cluster.file("second-1"))).says(1, &["is named s1"]);
     run(&format!("restore {file} {} --name s9", cluster.file("second-2"))).says(1, &["specify one of them"]);
-    run(&format!("restore {file} {} --name s2", cluster.file("second-2"))).says(0, &["they join automatically"]);
+    let restore = format!("restore {file} {} --name s2", cluster.file("second-2"));
+    run(&restore).says(1, &["Restore it as server s1"]);
+    run(&format!("{restore} --only-this-server")).says(0, &["they join automatically"]);
 
     for slot in [2, 1, 3] {
         cluster.start_named(slot, &format!("second-{slot}"));
@@ -189,7 +206,7 @@ fn one_backup_stream_contains_all_groups() {
     // A group that has never had a leader does not have any data to back up.
     cluster.change(1, "check-consistency --group 7");
     let mut backup = cluster.command(1, "backup - --all-groups --timeout 30").stdout(Stdio::piped()).spawn().unwrap();
-    let words = format!("restore - {} --id 3 --json", cluster.file("restored"));
+    let words = format!("restore - {} --id 1 --json", cluster.file("restored"));
     let restored = RunResult::of(raftctl(&words).stdin(backup.stdout.take().unwrap())).json();
     assert!(backup.wait().unwrap().success());
     assert_eq!([0, 1].map(|at| restored["groups"][at]["group"].as_u64()), [Some(1), Some(7)]);

@@ -135,6 +135,7 @@ impl Cluster {
             address: None,
             metadata: None,
             groups: None,
+            is_only_server: false,
             options: Default::default(),
             clock: WallTime(1),
         };

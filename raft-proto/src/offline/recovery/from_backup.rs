@@ -40,6 +40,8 @@ pub struct RestoreRequest {
     pub metadata: Option<Vec<u8>>,
     /// The groups to restore, or `None` for all. The others are treated as if the backup had omitted them.
     pub groups: Option<Vec<GroupId>>,
+    /// Whether the caller has made sure that no other server restores these groups.
+    pub is_only_server: bool,
     /// Additional options from the operator.
     pub options: RecoveryOptions,
     /// The time of day.
@@ -77,6 +79,23 @@ pub enum RestoreRefusal {
 impl From<WriteError> for RestoreRefusal {
     fn from(error: WriteError) -> Self {
         Self::Disk(error.to_string())
+    }
+}
+
+/// Refuses any server but the first full voter in the backup. Servers that restore the same group do not know of each
+/// other and would each lead it, so at most one may succeed if an operator runs the restore on all of them.
+fn check_first_voter(server: &Member, former: &Configuration) -> Result<(), String> {
+    let label = |member: &Member| member.name.map_or(member.id.to_string(), |name| name.to_string());
+    let voters = Vec::from_iter(former.voters().filter_map(|id| former.member(id)).filter(|it| !it.is_witness));
+    match voters.iter().min_by_key(|voter| (voter.name.map(|name| name.to_string()), voter.id)) {
+        Some(first) if voters.len() > 1 && label(first) != label(server) => Err(format!(
+            "only one server may restore a backup, because each would continue as a separate cluster. Restore it as \
+             server {}, and start the others with empty directories. To use server {} instead, confirm that no other \
+             server restores it (raftctl: --only-this-server)",
+            label(first),
+            label(server)
+        )),
+        _ => Ok(()),
     }
 }
 
@@ -231,6 +250,9 @@ impl<'a> Restore<'a> {
             ));
         }
         let members = vec![self.member(group, former)?];
+        if self.groups.is_empty() && !self.request.is_only_server {
+            check_first_voter(&members[0], former)?;
+        }
         let payload =
             BootstrapEntry::of_members(&cluster, group, members, &former.settings, head.bootstrap_entry.last_revision);
         let mut payload = payload.with_versions(|_| former.versions);
