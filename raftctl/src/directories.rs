@@ -9,7 +9,7 @@ use raft_engine::offline::{self, DirectoryReport, GroupReport, OfflineError, Rec
 use raft_engine::{GroupId, OpenError, ServerId};
 use serde_json::{Value, json};
 
-use crate::diagnosis::Finding;
+use crate::diagnosis::{Finding, Problem};
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 
 const REPLACE: &str = "replace the server with one that has a new ID and an empty directory. Run `raftctl status` \
@@ -54,23 +54,26 @@ impl<'a> Inspection<'a> {
 
         let finding = match error {
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_damage() => {
-                Finding::degraded("directory-damaged", format!("{path} is corrupt, and a server cannot start from it"))
-                    .step(KEEP_RUNNING)
-                    .step("Check the system log for disk errors. Do not change or delete files.")
-                    .step("Run this command again. If the second read succeeds, the server can start.")
-                    .step(
-                        "If this is a named server and a majority is running, start the server. Unless it already has \
+                Finding::degraded(
+                    Problem::DirectoryDamaged,
+                    format!("{path} is corrupt, and a server cannot start from it"),
+                )
+                .step(KEEP_RUNNING)
+                .step("Check the system log for disk errors. Do not change or delete files.")
+                .step("Run this command again. If the second read succeeds, the server can start.")
+                .step(
+                    "If this is a named server and a majority is running, start the server. Unless it already has \
                          quarantined files, it may quarantine these files and rejoin as a replacement.",
-                    )
-                    .step(format!("Otherwise, save a copy of the directory and {REPLACE}. Use a different disk."))
-                    .step(
-                        "If the other members do not form a majority, `raftctl status` explains how to recover the \
+                )
+                .step(format!("Otherwise, save a copy of the directory and {REPLACE}. Use a different disk."))
+                .step(
+                    "If the other members do not form a majority, `raftctl status` explains how to recover the \
                          group on one of them. If there are no other members, restore a backup into a new group (see \
                          docs/operating/disaster-recovery.md).",
-                    )
+                )
             }
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_undecodable() => {
-                Finding::degraded("directory-newer", format!("{path} has files that this release cannot read"))
+                Finding::degraded(Problem::DirectoryNewer, format!("{path} has files that this release cannot read"))
                     .step(
                         "For both the server and raftctl, use the release that last ran on this directory or a newer \
                          one. Do not change or delete files.",
@@ -78,23 +81,23 @@ impl<'a> Inspection<'a> {
                     .step(format!("If no newer release ever used it, save a copy of the directory and {REPLACE}."))
             }
             OfflineError::Refused { refusal: RecoveryRefusal::Directory(error), .. } if error.is_obsolete() => {
-                Finding::degraded("directory-obsolete", format!("{path} was written by libraft 1.0.0-rc.1"))
+                Finding::degraded(Problem::DirectoryObsolete, format!("{path} was written by libraft 1.0.0-rc.1"))
                     .step(format!("Stop all servers of the cluster, and run `raftctl convert {path}`."))
                     .step("Convert the directories of the other servers too, and start them all with this release.")
             }
             OfflineError::Refused { refusal: RecoveryRefusal::NoServer, .. } => {
-                Finding::degraded("directory-empty", format!("{path} is not the data directory of a server"))
+                Finding::degraded(Problem::DirectoryEmpty, format!("{path} is not the data directory of a server"))
                     .step("Check that the path is correct and its disk is mounted.")
                     .step(format!("If a member lost its data, do not start it under its old ID. Instead, {REPLACE}."))
             }
             OfflineError::Directory(OpenError::DirectoryLocked { holder, .. }) => Finding::degraded(
-                "directory-in-use",
+                Problem::DirectoryInUse,
                 format!("{holder} has {path} open, so no other process can use it"),
             )
             .step("If that process is the server, it is already running. Query it with `raftctl status`.")
             .step(KEEP_RUNNING)
             .step("Otherwise, to check the directory or restart the server, stop that process first."),
-            _ => Finding::degraded("directory-unusable", format!("{path} cannot be used"))
+            _ => Finding::degraded(Problem::DirectoryUnusable, format!("{path} cannot be used"))
                 .step("Check that the path is correct, its disk is mounted, and you are running as the server's user.")
                 .step("If you meant a backup file, stop here. The remaining steps apply only to a data directory.")
                 .step(format!("If the directory or its disk is lost, {REPLACE}."))
@@ -123,11 +126,11 @@ fn repairable(path: &str, report: &DirectoryReport) -> Finding {
     let damaged = || report.groups.iter().filter(|group| group.entries_after_corruption > 0);
     let mut finding = if damaged().any(|group| group.configuration.members.len() == 1) {
         Finding::degraded(
-            "directory-lost-entries",
+            Problem::DirectoryLostEntries,
             format!("{path} has corrupt entries, and no other member has a copy"),
         )
     } else {
-        Finding::degraded("directory-repairable", format!("{path} has corruption that its server can repair"))
+        Finding::degraded(Problem::DirectoryRepairable, format!("{path} has corruption that its server can repair"))
             .step("Start the server. It fetches intact copies of the corrupt entries from the other members.")
     };
 
@@ -149,7 +152,7 @@ fn repairable(path: &str, report: &DirectoryReport) -> Finding {
 /// Returns the finding for a directory whose history has these corrupt files, if there are any.
 fn corrupt_history(path: &str, files: &[String]) -> Option<Finding> {
     let describe = |file| format!("{} is corrupt or truncated, or the file after it is missing", plain(file));
-    let finding = Finding::degraded("history-damaged", format!("the history in {path} is corrupt"))
+    let finding = Finding::degraded(Problem::HistoryDamaged, format!("the history in {path} is corrupt"))
         .evidence(files.iter().map(describe))
         .step("The server can start. To read or undo earlier commands, use the directory of another member.")
         .step("Check the system log for disk errors.");
@@ -189,7 +192,7 @@ fn unfinished(directory: &Path, report: &DirectoryReport) -> Finding {
         list(groups())
     );
 
-    let mut finding = Finding::degraded("recovery-interrupted", summary);
+    let mut finding = Finding::degraded(Problem::RecoveryInterrupted, summary);
     for group in groups() {
         // The log does not record the revision, and a saved copy may belong to an earlier recovery.
         finding = finding.step(format!(
@@ -221,15 +224,18 @@ fn revisions_of_saved_copies(directory: &Path, group: GroupId) -> Vec<u64> {
 }
 
 fn refused(path: &str, reason: &str) -> Finding {
-    Finding::degraded("directory-refused", format!("{path} is an older copy of a data directory and was rejected"))
-        .evidence([plain(reason)])
-        .step("If the server's most recent directory still exists, start the server on that one.")
-        .step(format!("Otherwise, {REPLACE}."))
-        .step(format!(
-            "Only if the group cannot continue without this server: compare all remaining directories with \
+    Finding::degraded(
+        Problem::DirectoryRefused,
+        format!("{path} is an older copy of a data directory and was rejected"),
+    )
+    .evidence([plain(reason)])
+    .step("If the server's most recent directory still exists, start the server on that one.")
+    .step(format!("Otherwise, {REPLACE}."))
+    .step(format!(
+        "Only if the group cannot continue without this server: compare all remaining directories with \
              `raftctl inspect {path}` and recover the group on the one with the most recent log. This directory can \
              then serve only the groups that were recovered in it."
-        ))
+    ))
 }
 
 fn last(group: &GroupReport) -> String {

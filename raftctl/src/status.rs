@@ -11,13 +11,14 @@ use raft_engine::{
 use serde_json::{Value, json};
 
 use crate::arguments::Target;
-use crate::diagnosis::{Finding, Health, command, diagnose, latest_event, spare_voters, without_spare_voters};
+use crate::diagnosis::{Finding, Health, Problem, command, diagnose, latest_event, spare_voters, without_spare_voters};
 use crate::output::{Exit, Failure, Output, check_result_name, heading, list, table, with_names};
 use crate::survey::{Answer, QueriedServer, Scope, Survey};
 use crate::versions;
 
 /// The problems that a healthy group appears to have if its leader changes during a survey.
-const LEADER_CHANGE_SYMPTOMS: [&str; 4] = ["no-leader", "cut-off", "behind", "other-groups"];
+const LEADER_CHANGE_SYMPTOMS: [Problem; 4] =
+    [Problem::NoLeader, Problem::CutOff, Problem::Behind, Problem::OtherGroups];
 /// How long to wait for a leader change to complete. A transfer normally takes a few milliseconds.
 const LEADER_CHANGE_TIME: Duration = Duration::from_millis(250);
 
@@ -66,7 +67,7 @@ fn confirmed<S>(
     find_problems: impl Fn(&S) -> Vec<Finding>,
 ) -> Result<S, Failure> {
     let survey = take_survey()?;
-    if !find_problems(&survey).iter().any(|finding| LEADER_CHANGE_SYMPTOMS.contains(&finding.code)) {
+    if !find_problems(&survey).iter().any(|finding| LEADER_CHANGE_SYMPTOMS.contains(&finding.problem)) {
         return Ok(survey);
     }
 
@@ -150,7 +151,7 @@ fn headline(survey: &Survey, findings: &[Finding]) -> String {
         Some(id) if survey.has_rival_leader() => {
             format!("SPLIT BRAIN: server {id} is the leader, but servers with a different history have elected another")
         }
-        Some(id) if findings.iter().any(|finding| finding.code == "other-lineage") => {
+        Some(id) if findings.iter().any(|finding| finding.problem == Problem::OtherLineage) => {
             format!("server {id} is the leader, but some servers have a different history")
         }
         Some(id) => format!("server {id} is the leader"),
@@ -360,18 +361,18 @@ mod tests {
     use super::*;
 
     /// Returns the index of the survey that is reported, given the problem codes that each survey would find.
-    fn reported(surveys: &[&[&'static str]]) -> Option<usize> {
+    fn reported(surveys: &[&[Problem]]) -> Option<usize> {
         let mut indexes = 0..;
-        let find_problems = |&index: &usize| surveys[index].iter().map(|code| Finding::degraded(code, "")).collect();
+        let find_problems = |&index: &usize| surveys[index].iter().map(|&it| Finding::degraded(it, "")).collect();
         confirmed(|| Ok(indexes.next().unwrap()), find_problems).ok()
     }
 
     #[test]
     fn a_survey_is_repeated_once_if_a_leader_change_could_explain_a_problem() {
         assert_eq!(reported(&[&[]]), Some(0));
-        assert_eq!(reported(&[&["server-down"]]), Some(0));
-        assert_eq!(reported(&[&["behind"], &[]]), Some(1));
-        assert_eq!(reported(&[&["server-down", "cut-off"], &["server-down"]]), Some(1));
-        assert_eq!(reported(&[&["no-leader"], &["no-leader"], &[]]), Some(1));
+        assert_eq!(reported(&[&[Problem::ServerDown]]), Some(0));
+        assert_eq!(reported(&[&[Problem::Behind], &[]]), Some(1));
+        assert_eq!(reported(&[&[Problem::ServerDown, Problem::CutOff], &[Problem::ServerDown]]), Some(1));
+        assert_eq!(reported(&[&[Problem::NoLeader], &[Problem::NoLeader], &[]]), Some(1));
     }
 }

@@ -2,7 +2,7 @@
 
 use raft_engine::operator::ConnectFailure;
 
-use super::{Finding, OTHER_RELEASE, command, diverged, outsiders, refusals_of, replacement, succession};
+use super::{Finding, OTHER_RELEASE, Problem, command, diverged, outsiders, refusals_of, replacement, succession};
 use crate::output::list;
 use crate::survey::{Absence, QueriedServer, Survey};
 
@@ -24,7 +24,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
         _ if asked.id().is_some_and(|id| survey.is_heard(id)) => return heard_by_others(survey, asked, absence),
         ConnectFailure::NotListening if has_diverged(survey, asked) => diverged(asked),
         ConnectFailure::NotListening if own_name.is_some() => {
-            Finding::degraded("server-down", format!("{place} is not running: {message}"))
+            Finding::degraded(Problem::ServerDown, format!("{place} is not running: {message}"))
                 .step(format!("Start {name} with its usual arguments. {READ_OUTPUT}"))
                 .step(format!(
                     "If it has lost its data directory or reports that it was removed, {}.",
@@ -35,7 +35,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
         ConnectFailure::Refused
             if survey.servers.iter().any(|peer| peer.address == asked.address && survey.has_other_lineage(peer)) =>
         {
-            Finding::degraded("wrong-server", format!("the connection to {place} was rejected: {message}")).step(
+            Finding::degraded(Problem::WrongServer, format!("the connection to {place} was rejected: {message}")).step(
                 "The server at that address has a different lineage and will never replace this member. Your options \
                  are listed under the problem reported for that server.",
             )
@@ -43,12 +43,12 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
         ConnectFailure::Refused if has_successor(survey, asked) => {
             let (own, old) = own_name.zip(asked.id()).expect("only a named member has a successor");
             let cause = format!("{own} now has a different data directory, and has not yet replaced {place}");
-            Finding::degraded("wrong-server", cause)
+            Finding::degraded(Problem::WrongServer, cause)
                 .step(format!("If {own} has no other problem: {}.", succession(survey, old)))
         }
         ConnectFailure::Refused if own_name.is_some() => {
             let (own, old) = own_name.zip(asked.id()).expect("a member has an id");
-            Finding::degraded("wrong-server", format!("the connection to {place} was rejected: {message}"))
+            Finding::degraded(Problem::WrongServer, format!("the connection to {place} was rejected: {message}"))
                 .step(format!(
                     "If {own} now uses a different data directory and has no other problem: {}.",
                     succession(survey, old)
@@ -56,40 +56,48 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, absence: &Absence)
                 .step(OTHER_RELEASE)
                 .step("Otherwise, correct the cluster name or the host name.")
         }
-        ConnectFailure::NotListening => Finding::degraded("server-down", format!("{place} is not running: {message}"))
-            .step(format!(
-                "Start {name} with its usual arguments and its own data directory. Never use an empty directory. \
+        ConnectFailure::NotListening => {
+            Finding::degraded(Problem::ServerDown, format!("{place} is not running: {message}"))
+                .step(format!(
+                    "Start {name} with its usual arguments and its own data directory. Never use an empty directory. \
                  {READ_OUTPUT}"
-            ))
-            .step(VERIFY)
-            .step(if_lost),
-        ConnectFailure::Silent => Finding::degraded("server-silent", format!("{place} is not responding: {message}"))
-            .step("Check that its machine is running and that the network and firewalls allow connections.")
-            .step(format!("If its process is suspended or hung, resume it. If there is no process, start {name}."))
-            .step(OTHER_PROGRAM)
-            .step(if_lost),
+                ))
+                .step(VERIFY)
+                .step(if_lost)
+        }
+        ConnectFailure::Silent => {
+            Finding::degraded(Problem::ServerSilent, format!("{place} is not responding: {message}"))
+                .step("Check that its machine is running and that the network and firewalls allow connections.")
+                .step(format!("If its process is suspended or hung, resume it. If there is no process, start {name}."))
+                .step(OTHER_PROGRAM)
+                .step(if_lost)
+        }
         ConnectFailure::Untrusted => untrusted(survey, asked, &place, absence),
-        ConnectFailure::Closed => Finding::degraded("connection-closed", format!("{place} closes every connection"))
-            .step(format!(
-                "This is normal while a server is starting. If it persists, only one side uses encryption: give \
+        ConnectFailure::Closed => {
+            Finding::degraded(Problem::ConnectionClosed, format!("{place} closes every connection"))
+                .step(format!(
+                    "This is normal while a server is starting. If it persists, only one side uses encryption: give \
                  {name} and raftctl the same secret."
-            ))
-            .step(OTHER_PROGRAM),
+                ))
+                .step(OTHER_PROGRAM)
+        }
         ConnectFailure::Foreign => {
-            Finding::degraded("other-program", format!("another program responded instead of {place}"))
+            Finding::degraded(Problem::OtherProgram, format!("another program responded instead of {place}"))
                 .evidence([message.clone()])
                 .step("Check that this is the peer port, not the client port. If the cluster has a secret, specify it.")
                 .step(format!("If another program has taken the port (see `ss -ltnp`), stop it and start {name}."))
         }
         ConnectFailure::Refused => {
-            Finding::degraded("wrong-server", format!("the connection to {place} was rejected: {message}"))
+            Finding::degraded(Problem::WrongServer, format!("the connection to {place} was rejected: {message}"))
                 .step("Correct the cluster name, server ID or address, either in this command or on that server.")
                 .step(format!("If the server has moved, run {}.", relocation(survey, asked)))
                 .step(OTHER_RELEASE)
         }
-        ConnectFailure::Other => Finding::degraded("unreachable", format!("{place} cannot be reached: {message}"))
-            .step(format!("Check the address and the network. Make sure that {name} and its machine are running."))
-            .step(if_lost),
+        ConnectFailure::Other => {
+            Finding::degraded(Problem::Unreachable, format!("{place} cannot be reached: {message}"))
+                .step(format!("Check the address and the network. Make sure that {name} and its machine are running."))
+                .step(if_lost)
+        }
         _ => unreachable!("the lint ensures that every variant is matched"),
     };
 
@@ -123,7 +131,7 @@ fn heard_by_others(survey: &Survey, asked: &QueriedServer, Absence { message, ..
     let QueriedServer { address, .. } = asked;
     let cause =
         format!("{} is in contact with its peers, but raftctl cannot query it at {address}: {message}", asked.name());
-    Finding::degraded("not-asked", cause)
+    Finding::degraded(Problem::NotAsked, cause)
         .step("Try again, in case the server just went down. If it is slow to respond, increase --timeout.")
         .step("Check the network path from this machine and the credentials passed to raftctl.")
         .step(format!("If its address has changed, run {}.", relocation(survey, asked)))
@@ -146,7 +154,7 @@ fn untrusted(survey: &Survey, asked: &QueriedServer, place: &str, absence: &Abse
     let cause = format!("{place} uses a different secret than {}, so they reject each other", trusted.name());
     let file = file.map(|path| format!(" ({path} on that server)")).unwrap_or_default();
 
-    Finding::degraded("wrong-secret", cause)
+    Finding::degraded(Problem::WrongSecret, cause)
         .evidence([absence.message.clone()])
         .step(match answer.setting("tls_certificate") {
             Some(_) => format!("Give {bad} the same tls_ca as {good} and a valid certificate from that authority."),

@@ -5,6 +5,7 @@ use std::fmt;
 use raft_engine::ServerId;
 use serde_json::{Value, json};
 
+use super::Problem;
 use crate::output::Exit;
 
 /// The health of a group, also used as the severity of a finding.
@@ -48,8 +49,7 @@ impl Health {
 /// A problem: its cause, the evidence for it, and the steps to fix it.
 pub(crate) struct Finding {
     pub(super) severity: Health,
-    /// A machine-readable problem code. The codes are listed in docs/operating/troubleshooting.md.
-    pub(crate) code: &'static str,
+    pub(crate) problem: Problem,
     pub(super) server: Option<ServerId>,
     pub(super) cause: String,
     /// Supporting messages reported by servers.
@@ -59,13 +59,13 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    pub(crate) fn degraded(code: &'static str, cause: impl Into<String>) -> Self {
+    pub(crate) fn degraded(problem: Problem, cause: impl Into<String>) -> Self {
         let (evidence, remedy) = (Vec::new(), Vec::new());
-        Self { severity: Health::Degraded, code, server: None, cause: cause.into(), evidence, remedy }
+        Self { severity: Health::Degraded, problem, server: None, cause: cause.into(), evidence, remedy }
     }
 
-    pub(super) fn unavailable(code: &'static str, cause: impl Into<String>) -> Self {
-        Self { severity: Health::Unavailable, ..Self::degraded(code, cause) }
+    pub(super) fn unavailable(problem: Problem, cause: impl Into<String>) -> Self {
+        Self { severity: Health::Unavailable, ..Self::degraded(problem, cause) }
     }
 
     pub(super) fn with_severity(self, severity: Health) -> Self {
@@ -84,7 +84,7 @@ impl Finding {
 
     pub(crate) fn json(&self) -> Value {
         json!({
-            "code": self.code,
+            "code": self.problem.code(),
             "severity": self.severity.name(),
             "server": self.server.map(|id| id.0),
             "cause": self.cause,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use raft_engine::operator::{Abandonment, ConnectFailure, EventKind};
 use raft_engine::{CheckResult, Configuration, GroupStatus, MemberHealth, ServerId};
 
-use super::{Finding, NOT_DETERMINISTIC, command, latest_event};
+use super::{Finding, NOT_DETERMINISTIC, Problem, command, latest_event};
 use crate::output::{list, quoted};
 use crate::survey::bootstrap;
 use crate::survey::{Answer, QueriedServer, Survey};
@@ -83,7 +83,8 @@ pub(crate) fn spare_voters(survey: &Survey, findings: &[Finding]) -> Option<usiz
     let spare =
         |voters: &Vec<ServerId>| voters.iter().filter(|id| able.contains(id)).count().checked_sub(voters.len() / 2 + 1);
     let is_voter = |id: ServerId| configuration.is_voter(id);
-    let is_cut = findings.iter().any(|finding| finding.code == "cut-off" && finding.server.is_some_and(is_voter));
+    let is_cut =
+        findings.iter().any(|finding| finding.problem == Problem::CutOff && finding.server.is_some_and(is_voter));
     let for_quorum = halves.iter().filter(|voters| !voters.is_empty()).map(spare).min()??.saturating_sub(is_cut.into());
 
     // A voter that is still loading its state counts toward the quorum, but one member must also be able to serve.
@@ -108,7 +109,7 @@ fn first_snapshot(survey: &Survey, configuration: &Configuration) -> Option<Find
     let group = survey.group;
     let cause = format!("group {group} starts from existing data, which a majority of its voters does not have yet");
     let finding =
-        Finding::unavailable("not-bootstrapped", cause).step("Fix the problems below, or wait if they say so.");
+        Finding::unavailable(Problem::NotBootstrapped, cause).step("Fix the problems below, or wait if they say so.");
     Some(match bootstrap::assess(&survey.servers) {
         Abandonment::TooLate(_) => finding,
         _ => finding.step(format!(
@@ -130,7 +131,7 @@ fn bootstrap_stuck(survey: &Survey, configuration: &Configuration) -> Option<Fin
     let missing = list(voters.iter().filter(|id| !holders.contains(id)).map(|id| format!("server {id}")));
     let cause = format!("the bootstrap of group {group} has not finished, because it is waiting for {missing}");
     Some(
-        Finding::unavailable("bootstrap-stuck", cause)
+        Finding::unavailable(Problem::BootstrapStuck, cause)
             .step(
                 "If those servers still have their data directories, start them. The group then starts automatically.",
             )
@@ -151,12 +152,12 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
         working.len()
     );
     if survey.answers().any(|(_, answer)| answer.group.as_ref().is_some_and(raft_engine::GroupStatus::is_superseded)) {
-        return Some(Finding::unavailable("no-quorum", cause).step(
+        return Some(Finding::unavailable(Problem::NoQuorum, cause).step(
             "These are the old members of a group that has been recovered or restored. Start the recovered server, or \
              see \"If old servers return\" in docs/operating/disaster-recovery.md to keep their data instead.",
         ));
     }
-    let finding = Finding::unavailable("no-quorum", cause).step(format!(
+    let finding = Finding::unavailable(Problem::NoQuorum, cause).step(format!(
         "Bring back at least {} of these servers, each with its own data directory: {missing}. See the problems below \
          for instructions. The group then resumes automatically, with no data loss.",
         needed - working.len()
@@ -216,7 +217,7 @@ fn no_quorum(survey: &Survey, configuration: &Configuration) -> Option<Finding> 
 fn no_disks(survey: &Survey, configuration: &Configuration) -> Option<Finding> {
     lacks_majority(survey, configuration, |asked| works(survey, asked) && !has_disk_trouble(asked))?;
     let cause = format!("group {} cannot commit: too few of its voters can write to their disks", survey.group);
-    Some(Finding::unavailable("no-disks", cause).step("Fix the problems below. The group resumes automatically."))
+    Some(Finding::unavailable(Problem::NoDisks, cause).step("Fix the problems below. The group resumes automatically."))
 }
 
 /// Reports a group in which every working full voter is waiting for a snapshot to replace its diverged state.
@@ -236,7 +237,7 @@ fn no_state(survey: &Survey) -> Option<Finding> {
 
     let cause = format!("every running replica of group {} has diverged, so none can provide a snapshot", survey.group);
     Some(
-        Finding::unavailable("no-state", cause)
+        Finding::unavailable(Problem::NoState, cause)
             .step(NOT_DETERMINISTIC)
             .step("Restart at least one full voter with the code that originally ran the commands.")
             .step(
@@ -256,7 +257,8 @@ fn none_ready(survey: &Survey) -> Option<Finding> {
         |asked: &QueriedServer| asked.answer().and_then(Answer::active).is_some_and(|it| !it.health.is_ready());
 
     let cause = format!("no member of group {} is ready to serve requests", survey.group);
-    let finding = Finding::unavailable("none-ready", cause).step("Fix the problems below, or wait if they say so.");
+    let finding =
+        Finding::unavailable(Problem::NoneReady, cause).step("Fix the problems below, or wait if they say so.");
     survey.servers.iter().filter(is_full).all(is_unready).then_some(finding)
 }
 
@@ -272,8 +274,8 @@ fn no_leader(survey: &Survey) -> Option<Finding> {
         } else {
             format!("group {group} is not running on any server that responded")
         };
-        return Some(Finding::unavailable("no-leader", cause).step("Fix the problems below.").step(
-            "If the group existed and every copy is lost, see \"Restoring one group\" in docs/operating/backups.md.",
+        return Some(Finding::unavailable(Problem::NoLeader, cause).step("Fix the problems below.").step(
+            "If the group existed and every copy is lost, restore a backup: see docs/operating/disaster-recovery.md.",
         ));
     };
 
@@ -282,7 +284,7 @@ fn no_leader(survey: &Survey) -> Option<Finding> {
         asked.name(),
         status.leader_silence_ms
     );
-    let finding = Finding::unavailable("no-leader", cause)
+    let finding = Finding::unavailable(Problem::NoLeader, cause)
         .evidence(latest_event(asked, |event| event.kind == EventKind::Warning));
     if survey.answers().any(|(_, answer)| answer.active().is_some_and(|status| status.damage.is_some())) {
         return Some(finding.step("A server with corrupt entries cannot become leader. Fix the problems below."));
@@ -306,7 +308,7 @@ fn split(survey: &Survey) -> Option<Finding> {
     let check = checks.filter(|check| check.result() == CheckResult::Split).max_by_key(|check| check.index)?;
     let cause = format!("the replicas of group {} have diverged, and no state has a majority", survey.group);
     Some(
-        Finding::degraded("split", cause)
+        Finding::degraded(Problem::Split, cause)
             .evidence([check.to_string()])
             .step(NOT_DETERMINISTIC)
             .step("Use your application to compare the servers' states, and choose the correct one.")
@@ -317,7 +319,7 @@ fn split(survey: &Survey) -> Option<Finding> {
 fn wall_time(survey: &Survey) -> Option<Finding> {
     let fault = survey.best_informed()?.1.wall_time_fault.as_ref()?;
     Some(
-        Finding::degraded("wall-time", format!("in group {}, {fault}", survey.group))
+        Finding::degraded(Problem::WallTime, format!("in group {}, {fault}", survey.group))
             .step("Check the clocks on the voters' machines and correct any that are wrong. This may be enough.")
             .step(format!(
                 "If the clocks are correct, reset the wall time to match them: {}. If this moves the wall time \
@@ -332,9 +334,10 @@ fn application(survey: &Survey) -> Option<Finding> {
         survey.answers().filter_map(|(asked, answer)| Some((asked, answer.active()?.application_problem.as_ref()?))),
     );
     let names = list(problems.iter().map(|(asked, _)| asked.name()));
-    let finding = Finding::degraded("release", format!("the release on {names} cannot use group {}", survey.group))
-        .evidence(BTreeSet::from_iter(problems.iter().map(|(_, problem)| (*problem).clone())))
-        .step("Deploy a corrected release there, or the one that works with this data. No data has been lost.");
+    let finding =
+        Finding::degraded(Problem::Release, format!("the release on {names} cannot use group {}", survey.group))
+            .evidence(BTreeSet::from_iter(problems.iter().map(|(_, problem)| (*problem).clone())))
+            .step("Deploy a corrected release there, or the one that works with this data. No data has been lost.");
     (!problems.is_empty()).then_some(finding)
 }
 
@@ -343,9 +346,10 @@ fn paused_timers(survey: &Survey) -> Option<Finding> {
     let settings = survey.answers().filter_map(|(asked, answer)| Some((asked, answer.setting("paused_timers")?)));
     let paused = Vec::from_iter(settings.filter(|(_, ids)| ids.split(',').any(|id| id == group)));
     let names = list(paused.iter().map(|(asked, _)| asked.name()));
-    let mut finding = Finding::degraded("timers-paused", format!("the timers of group {group} are paused on {names}"))
-        .evidence(["its coordination locks and leases do not expire meanwhile".into()])
-        .step("Cancel any timer that must not fire, or that has crashed the process.");
+    let mut finding =
+        Finding::degraded(Problem::TimersPaused, format!("the timers of group {group} are paused on {names}"))
+            .evidence(["its coordination locks and leases do not expire meanwhile".into()])
+            .step("Cancel any timer that must not fire, or that has crashed the process.");
 
     for (asked, ids) in &paused {
         let others = Vec::from_iter(ids.split(',').filter(|id| *id != group)).join(",");

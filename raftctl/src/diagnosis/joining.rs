@@ -2,7 +2,7 @@
 
 use raft_engine::{Configuration, GroupId, ServerId, ServerName, Vacancy};
 
-use super::{Finding, command, discard, free_id, replacement, replaces_automatically};
+use super::{Finding, Problem, command, discard, free_id, replacement, replaces_automatically};
 use crate::output::{list, quoted};
 use crate::survey::{Answer, QueriedServer, Survey};
 
@@ -138,7 +138,7 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
         let name = vacancy.name.map(|name| format!(" for {name}")).unwrap_or_default();
         format!("{}{name}", command(survey, format_args!("remove {}", vacancy.id)))
     };
-    let finding = steps.fold(Finding::degraded("missing-voters", cause), Finding::step);
+    let finding = steps.fold(Finding::degraded(Problem::MissingVoters, cause), Finding::step);
     Some(finding.step(format!(
         "If the group is meant to have fewer voters, give up each one that will not return: {}.",
         list(configuration.vacancies.iter().map(remove))

@@ -4,7 +4,7 @@
 use raft_engine::operator::EventKind;
 use raft_engine::{GroupStatus, MemberHealth};
 
-use super::{Finding, command, latest_event};
+use super::{Finding, Problem, command, latest_event};
 use crate::survey::{QueriedServer, Survey};
 
 /// Reports a member whose state machine cannot serve requests.
@@ -21,20 +21,22 @@ pub(super) fn unready(survey: &Survey, asked: &QueriedServer, status: &GroupStat
         // Groups usually share a thread, and a restart would only repeat the restore.
         MemberHealth::StateMachineStalled if restoring().is_some() => {
             let cause = format!("{name} is busy restoring a snapshot of group {}; {unapplied}", restoring()?.id);
-            Finding::degraded("restoring", cause).step(wait)
+            Finding::degraded(Problem::Restoring, cause).step(wait)
         }
         MemberHealth::Restoring => {
-            Finding::degraded("restoring", format!("the state machine of {name} is restoring a snapshot"))
+            Finding::degraded(Problem::Restoring, format!("the state machine of {name} is restoring a snapshot"))
                 .step(wait)
                 .step("If this takes much longer than usual, find out what is blocking the `restore` callback.")
         }
-        MemberHealth::CatchingUp => Finding::degraded("catching-up", format!("{name} is catching up; {unapplied}"))
-            .evidence(latest_event(asked, |event| event.kind == EventKind::Warning))
-            .step(wait)
-            .step("If its applied index does not increase, check its disk and network, and the leader's warnings."),
+        MemberHealth::CatchingUp => {
+            Finding::degraded(Problem::CatchingUp, format!("{name} is catching up; {unapplied}"))
+                .evidence(latest_event(asked, |event| event.kind == EventKind::Warning))
+                .step(wait)
+                .step("If its applied index does not increase, check its disk and network, and the leader's warnings.")
+        }
         MemberHealth::StateMachineStalled => {
             let cause = format!("the state machine of {name} has stopped making progress; {unapplied}");
-            Finding::degraded("state-machine-stalled", cause)
+            Finding::degraded(Problem::StateMachineStalled, cause)
                 .step(format!("Find out what is blocking the application on {name}, for example with a stack dump."))
                 .step(format!("Restart {name} with the same arguments. No data will be lost."))
         }
@@ -47,7 +49,7 @@ pub(super) fn slow(survey: &Survey, asked: &QueriedServer, status: &GroupStatus)
     let (name, directory) = (asked.name(), asked.answer()?.directory());
     let finding = match status.health {
         MemberHealth::SlowDisk => {
-            Finding::degraded("slow-disk", format!("the disk of {name} is slow compared with another member's"))
+            Finding::degraded(Problem::SlowDisk, format!("the disk of {name} is slow compared with another member's"))
                 .step(format!("Check the disk that holds {directory}, and look for other programs that use it."))
         }
         // A transfer would take a command that hangs to the next leader.
@@ -58,7 +60,7 @@ pub(super) fn slow(survey: &Survey, asked: &QueriedServer, status: &GroupStatus)
         {
             let cause =
                 format!("{name} is busy with a command or another callback, and all requests are waiting for it");
-            let finding = Finding::degraded("slow-state-machine", cause)
+            let finding = Finding::degraded(Problem::SlowStateMachine, cause)
                 .evidence(latest_event(asked, |event| event.kind == EventKind::Warning))
                 .step(format!(
                     "Take a stack dump of {name}. If the work is expected, such as a migration, wait for it."
@@ -70,7 +72,7 @@ pub(super) fn slow(survey: &Survey, asked: &QueriedServer, status: &GroupStatus)
         }
         MemberHealth::SlowStateMachine => {
             let cause = format!("the state machine of {name} is slow; {}", unapplied(status));
-            Finding::degraded("slow-state-machine", cause)
+            Finding::degraded(Problem::SlowStateMachine, cause)
                 .step(format!("Check the CPU load on {name}, and find out what the application is waiting for."))
                 .step("If every member is slow, reduce the load or make the commands cheaper.")
         }

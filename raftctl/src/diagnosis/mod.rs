@@ -13,6 +13,7 @@ mod member;
 mod others;
 mod outsiders;
 mod present;
+mod problem;
 
 use std::time::{Duration, SystemTime};
 
@@ -22,6 +23,7 @@ use raft_engine::operator::{EventKind, EventReport};
 pub(crate) use self::finding::{Finding, Health};
 pub(crate) use self::group::spare_voters;
 pub(crate) use self::others::without_spare_voters;
+pub(crate) use self::problem::Problem;
 use crate::survey::{Answer, QueriedServer, Survey};
 
 /// The maximum age of a relevant event. A server repeats an event at least every ten minutes while its cause persists.
@@ -30,7 +32,7 @@ const RECENT: Duration = Duration::from_secs(11 * 60);
 /// Returns all findings, most severe first.
 pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     if survey.is_deleted() {
-        let finding = Finding::unavailable("group-deleted", format!("group {} has been deleted", survey.group));
+        let finding = Finding::unavailable(Problem::GroupDeleted, format!("group {} has been deleted", survey.group));
         let finding = finding
             .step("If you meant another group, specify it with --group. A new group needs a new ID.")
             .step("If it was deleted by mistake, see \"Restoring one group\" in docs/operating/backups.md.");
@@ -50,7 +52,9 @@ pub(crate) fn diagnose(survey: &Survey) -> Vec<Finding> {
     let have_all_responded = survey.answers().count() == survey.servers.len();
     if survey.configuration.is_none() && have_all_responded && survey.answers().any(|(_, answer)| has_left(answer)) {
         let cause = format!("group {} has moved to servers that are not at --address", survey.group);
-        return vec![Finding::unavailable("group-not-started", cause).step("Add one of its members to --address.")];
+        return vec![
+            Finding::unavailable(Problem::GroupNotStarted, cause).step("Add one of its members to --address."),
+        ];
     }
 
     let mut findings = group::findings(survey);
@@ -196,19 +200,22 @@ fn replacement_of_lost(survey: &Survey, old: Option<ServerId>) -> String {
 /// Returns the finding for a replica that stopped because it has diverged.
 fn diverged(asked: &QueriedServer) -> Finding {
     let name = asked.name();
-    Finding::degraded("diverged", format!("the state of {name} has diverged, so the group has stopped on that server"))
-        .step("Save a copy of its data directory and the application logs, so that you can investigate the cause.")
-        .step(NOT_DETERMINISTIC)
-        .step("If the cause is a faulty release or a rollback, follow docs/operating/upgrades.md#rolling-back-a-bug.")
-        .step(format!(
-            "Restart {name} with the code that originally ran these commands. If the application keeps its own state \
+    Finding::degraded(
+        Problem::Diverged,
+        format!("the state of {name} has diverged, so the group has stopped on that server"),
+    )
+    .step("Save a copy of its data directory and the application logs, so that you can investigate the cause.")
+    .step(NOT_DETERMINISTIC)
+    .step("If the cause is a faulty release or a rollback, follow docs/operating/upgrades.md#rolling-back-a-bug.")
+    .step(format!(
+        "Restart {name} with the code that originally ran these commands. If the application keeps its own state \
              on disk, remove that state first."
-        ))
-        .step(format!(
-            "If it stops again, restart {name} with the setting on_divergence=resync, which replaces its state with \
+    ))
+    .step(format!(
+        "If it stops again, restart {name} with the setting on_divergence=resync, which replaces its state with \
              the leader's."
-        ))
-        .step("If no server can reproduce the state, see docs/operating/monitoring.md.")
+    ))
+    .step("If no server can reproduce the state, see docs/operating/monitoring.md.")
 }
 
 const OTHER_RELEASE: &str = "If the protocol versions differ, use raftctl from the same release as that server.";

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_engine::GroupId;
 
-use super::{Finding, diagnose, group, spare_voters};
+use super::{Finding, Problem, diagnose, group, spare_voters};
 use crate::output::list;
 use crate::survey::{Absence, Answer, QueriedServer, Survey};
 
@@ -14,16 +14,18 @@ const MAX_LISTED: usize = 10;
 /// Summarizes the problems of the other groups, except those of a server that `reported` already has.
 pub(super) fn findings(survey: &Survey, reported: &[Finding]) -> Vec<Finding> {
     let is_reported = |finding: &Finding| {
-        finding.server.is_some() && reported.iter().any(|it| (it.code, it.server) == (finding.code, finding.server))
+        finding.server.is_some()
+            && reported.iter().any(|it| (it.problem, it.server) == (finding.problem, finding.server))
     };
 
     // The groups whose most severe problem is the same, with the description of it for the first of them.
     let mut problems = BTreeMap::new();
     for other in &survey.others {
         // A group is judged by its members. A server that has left it may keep running for the sake of other groups.
-        let mut findings = diagnose(other).into_iter().filter(|it| it.code != "not-a-member" && !is_reported(it));
-        if let Some(Finding { code, server, cause, .. }) = findings.next() {
-            problems.entry((code, server)).or_insert((cause, Vec::new())).1.push(other.group);
+        let mut findings =
+            diagnose(other).into_iter().filter(|it| it.problem != Problem::NotAMember && !is_reported(it));
+        if let Some(Finding { problem, server, cause, .. }) = findings.next() {
+            problems.entry((problem, server)).or_insert((cause, Vec::new())).1.push(other.group);
         }
     }
 
@@ -33,11 +35,14 @@ pub(super) fn findings(survey: &Survey, reported: &[Finding]) -> Vec<Finding> {
             [] => format!("group {first} has a problem: {cause}"),
             more => format!("group {first} has a problem, like {}: {cause}", name_groups(more)),
         };
-        Finding::degraded("other-groups", cause).step(format!("Run `raftctl status --group {first}`."))
+        Finding::degraded(Problem::OtherGroups, cause).step(format!("Run `raftctl status --group {first}`."))
     };
     let unlisted = survey.unlisted.iter().map(|(address, Absence { message, .. })| {
-        Finding::degraded("other-groups", format!("the other groups at {address} could not be checked: {message}"))
-            .step("Try again. If that server is slow to respond, increase --timeout.")
+        Finding::degraded(
+            Problem::OtherGroups,
+            format!("the other groups at {address} could not be checked: {message}"),
+        )
+        .step("Try again. If that server is slow to respond, increase --timeout.")
     });
     problems.into_values().map(summarize).chain(unlisted).collect()
 }

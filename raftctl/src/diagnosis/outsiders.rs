@@ -5,7 +5,7 @@
 
 use raft_engine::operator::{ConnectFailure, EventKind, EventReport};
 
-use super::{Finding, Health, OTHER_RELEASE, command, latest_event};
+use super::{Finding, Health, OTHER_RELEASE, Problem, command, latest_event};
 use crate::survey::{Absence, QueriedServer, Survey};
 
 const CHECK_PORT: &str = "Check --address. It must specify a server's peer port (`listen`), not its client port.";
@@ -23,7 +23,7 @@ pub(super) fn no_answer(survey: &Survey) -> Finding {
         )
     };
     let cause = format!("{what}, so the state of the group is unknown");
-    Finding::degraded("no-answer", cause).with_severity(Health::Unknown).step(step)
+    Finding::degraded(Problem::NoAnswer, cause).with_severity(Health::Unknown).step(step)
 }
 
 /// Diagnoses a specified address that could not be queried and is not known to be a member's.
@@ -31,16 +31,17 @@ pub(super) fn no_answer(survey: &Survey) -> Finding {
 pub(super) fn unidentified(survey: &Survey, address: &str, Absence { cause, message }: &Absence) -> Finding {
     let finding = |code, cause: String| Finding::degraded(code, cause).with_severity(Health::Unconfirmed);
     let finding = match cause {
-        ConnectFailure::NotListening => {
-            finding("server-down", format!("nothing listens at {address}: it is wrong, or its server is not running"))
-                .step(CHECK_PORT)
-                .step("If the address is correct, start the server with its usual arguments and data directory.")
-        }
-        ConnectFailure::Silent => finding("server-silent", format!("{address} is not responding: {message}"))
+        ConnectFailure::NotListening => finding(
+            Problem::ServerDown,
+            format!("nothing listens at {address}: it is wrong, or its server is not running"),
+        )
+        .step(CHECK_PORT)
+        .step("If the address is correct, start the server with its usual arguments and data directory."),
+        ConnectFailure::Silent => finding(Problem::ServerSilent, format!("{address} is not responding: {message}"))
             .step(CHECK_PORT)
             .step("Check the machine, its process and the network. If the server is only slow, increase --timeout."),
         ConnectFailure::Untrusted => finding(
-            "wrong-secret",
+            Problem::WrongSecret,
             format!("the server at {address} is running, but its credentials do not match those passed to raftctl"),
         )
         .evidence([message.clone()])
@@ -49,9 +50,9 @@ pub(super) fn unidentified(survey: &Survey, address: &str, Absence { cause, mess
         .step("If they are correct, this server has the wrong credentials. Query another member to confirm."),
         ConnectFailure::Closed | ConnectFailure::Foreign => {
             let (code, what) = if *cause == ConnectFailure::Closed {
-                ("connection-closed", "closed the connection")
+                (Problem::ConnectionClosed, "closed the connection")
             } else {
-                ("other-program", "responded with another protocol")
+                (Problem::OtherProgram, "responded with another protocol")
             };
             let (guess, step) = if survey.has_credentials {
                 ("does not use a secret", "If the cluster has no secret or certificates, do not pass any to raftctl.")
@@ -63,11 +64,11 @@ pub(super) fn unidentified(survey: &Survey, address: &str, Absence { cause, mess
                 .step(CHECK_PORT)
                 .step("If the server has just started, try again.")
         }
-        ConnectFailure::Refused => finding("wrong-server", format!("{address} rejected raftctl: {message}"))
+        ConnectFailure::Refused => finding(Problem::WrongServer, format!("{address} rejected raftctl: {message}"))
             .step(format!("Check --cluster, which was \"{}\".", survey.cluster))
             .step(CHECK_PORT)
             .step(OTHER_RELEASE),
-        ConnectFailure::Other => finding("unreachable", format!("{address} cannot be reached: {message}"))
+        ConnectFailure::Other => finding(Problem::Unreachable, format!("{address} cannot be reached: {message}"))
             .step("Check --address and the network."),
         _ => unreachable!("the lint ensures that every variant is matched"),
     };
@@ -90,7 +91,7 @@ pub(super) fn duplicate(survey: &Survey, asked: &QueriedServer) -> Option<Findin
     let (member, _) = survey.answers().find(|(other, _)| other.member.is_some() && other.id() == asked.id())?;
     let cause = format!("{} is running twice, at {} and at {}", asked.name(), member.address, asked.address);
     Some(
-        Finding::degraded("duplicate-server", cause)
+        Finding::degraded(Problem::DuplicateServer, cause)
             .step("Stop the one that uses a copied or new data directory. A copy can cause a split brain.")
             .step("See \"Cloned servers and split brain\" in docs/operating/troubleshooting.md."),
     )
@@ -110,7 +111,7 @@ pub(super) fn rival(survey: &Survey) -> Option<Finding> {
 
     let cause =
         format!("a server that is not a member runs another group {}, which may be a split brain", survey.group);
-    Some(Finding::degraded("other-lineage", cause).evidence([evidence]).step(format!(
+    Some(Finding::degraded(Problem::OtherLineage, cause).evidence([evidence]).step(format!(
         "Add that server's address to --address, and run {} again to see your options.",
         command(survey, "status")
     )))

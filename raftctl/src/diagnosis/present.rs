@@ -4,7 +4,7 @@ use raft_engine::operator::{EventKind, EventReport};
 use raft_engine::service::OS_ERROR_MARKER;
 use raft_engine::{GroupStatus, ServerId};
 
-use super::{Finding, command, discard, diverged, joining, latest_event, member, refusals_of, replacement};
+use super::{Finding, Problem, command, discard, diverged, joining, latest_event, member, refusals_of, replacement};
 use crate::output::list;
 use crate::survey::bootstrap;
 use crate::survey::{Answer, QueriedServer, Survey, has_leader};
@@ -19,7 +19,7 @@ pub(super) fn finding(survey: &Survey, asked: &QueriedServer, answer: &Answer) -
         None => (!server.serves_only_other_groups()).then(|| server.not_started()),
         Some(GroupStatus { outdated: Some(reason), .. }) => Some(
             Finding::degraded(
-                "outdated",
+                Problem::Outdated,
                 format!("{} does not support the group's format or state machine version", server.name),
             )
             .evidence([reason.clone()])
@@ -60,7 +60,8 @@ impl RespondingServer<'_> {
 
         if self.answer.health.is_directory_refused {
             let cause = format!("{name} has stopped: its data directory {directory} is an older copy and was rejected");
-            let finding = Finding::degraded("directory-refused", cause).evidence(server.stopped.clone()).step(put_back);
+            let finding =
+                Finding::degraded(Problem::DirectoryRefused, cause).evidence(server.stopped.clone()).step(put_back);
             return Some(finding.step(format!("Otherwise, stop it and {}.", self.replacement())).step(format!(
                 "Only if the group cannot continue without it: stop it and run `raftctl inspect {directory}` for \
                  advice."
@@ -72,13 +73,14 @@ impl RespondingServer<'_> {
                 "{name} is using a different data directory than the group expects, so its peers reject it: \
                  {directory} was emptied or swapped"
             );
-            let finding = Finding::degraded("directory-exchanged", cause)
+            let finding = Finding::degraded(Problem::DirectoryExchanged, cause)
                 .step(put_back)
                 .step("If you have restored a backup there to replace the group, stop the old servers instead.");
             return Some(finding.step(format!("Otherwise, stop it and {}.", self.replacement())));
         }
 
-        let finding = Finding::degraded("server-stopped", format!("{name} has stopped: {}", server.stopped.as_ref()?));
+        let finding =
+            Finding::degraded(Problem::ServerStopped, format!("{name} has stopped: {}", server.stopped.as_ref()?));
         Some(
             finding
                 .step(format!(
@@ -110,24 +112,30 @@ impl RespondingServer<'_> {
             };
 
             return Some(
-                Finding::degraded("disk-full", format!("the disk of {name} is full, so it cannot accept entries"))
-                    .evidence(error)
-                    .step(format!(
-                        "Free up space on the disk that holds {directory}, or enlarge the disk. Do not delete any \
+                Finding::degraded(
+                    Problem::DiskFull,
+                    format!("the disk of {name} is full, so it cannot accept entries"),
+                )
+                .evidence(error)
+                .step(format!(
+                    "Free up space on the disk that holds {directory}, or enlarge the disk. Do not delete any \
                          files in that directory."
-                    ))
-                    .step(alternative)
-                    .step(
-                        "The server resumes automatically once space is available. Until then, direct its clients to \
+                ))
+                .step(alternative)
+                .step(
+                    "The server resumes automatically once space is available. Until then, direct its clients to \
                          another server.",
-                    ),
+                ),
             );
         } else if health.is_disk_stalled {
-            Finding::degraded("disk-stalled", format!("the disk of {name} is stalled, so the server rejects requests"))
-                .step(format!("Check the disk that holds {directory}. The server resumes once the disk responds."))
-                .step(format!("If the disk has failed, {}.", self.replacement()))
+            Finding::degraded(
+                Problem::DiskStalled,
+                format!("the disk of {name} is stalled, so the server rejects requests"),
+            )
+            .step(format!("Check the disk that holds {directory}. The server resumes once the disk responds."))
+            .step(format!("If the disk has failed, {}.", self.replacement()))
         } else if !self.answer.server.log_recovered {
-            Finding::degraded("log-not-recovered", format!("{name} has not recovered its log yet"))
+            Finding::degraded(Problem::LogNotRecovered, format!("{name} has not recovered its log yet"))
                 .step(format!("If this persists, check the disk that holds {directory}."))
                 .step(format!("If the disk has failed, {}.", self.replacement()))
         } else {
@@ -148,8 +156,10 @@ impl RespondingServer<'_> {
 
         let (name, when) =
             (&self.name, if left < 0 { "has expired".into() } else { format!("expires in {} hours", left / 3600) });
-        let finding =
-            Finding::degraded("certificate-expires", format!("the certificate of {name} for the {port} port {when}"));
+        let finding = Finding::degraded(
+            Problem::CertificateExpires,
+            format!("the certificate of {name} for the {port} port {when}"),
+        );
         Some(finding.step(format!(
             "Write a new certificate to the file specified by {setting}; {name} reloads it within a second."
         )))
@@ -167,7 +177,7 @@ impl RespondingServer<'_> {
         let (name, group) = (&self.name, self.survey.group);
         if self.answer.is_deleted {
             return Finding::degraded(
-                "group-deleted",
+                Problem::GroupDeleted,
                 format!("group {group} was deleted on {name} but is still running on other servers"),
             )
             .step("The deletion should reach those servers automatically. If it does not, check the network.")
@@ -179,7 +189,7 @@ impl RespondingServer<'_> {
 
         if self.answer.inactive.omitted.contains(&group) && self.survey.configuration.is_none() {
             let cause = format!("a restore or recovery has left {name} without the data of group {group}");
-            return Finding::degraded("group-not-started", cause)
+            return Finding::degraded(Problem::GroupNotStarted, cause)
                 .step("If the restored server has the group, start it there, and have the other members join it.")
                 .step("If the backup omitted the group, restore one that includes it: see docs/operating/backups.md.")
                 .step(format!(
@@ -190,14 +200,17 @@ impl RespondingServer<'_> {
 
         let configuration = self.survey.configuration.as_deref().filter(|it| !it.vacancies.is_empty());
         if configuration.is_some_and(|it| it.removed.contains(&self.answer.server.id)) {
-            return Finding::degraded("group-not-started", format!("the recovery of group {group} left out {name}"))
-                .step(format!("Do not start group {group} from its directory. It could continue as the old group."))
-                .step(self.discard_and_rejoin("To have it join the recovered group"));
+            return Finding::degraded(
+                Problem::GroupNotStarted,
+                format!("the recovery of group {group} left out {name}"),
+            )
+            .step(format!("Do not start group {group} from its directory. It could continue as the old group."))
+            .step(self.discard_and_rejoin("To have it join the recovered group"));
         }
 
         if self.asked.is_witness() {
             return Finding::degraded(
-                "group-not-started",
+                Problem::GroupNotStarted,
                 format!("{name} is a witness, but no member has contacted it about group {group}"),
             )
             .step(format!(
@@ -211,7 +224,7 @@ impl RespondingServer<'_> {
 
         let others = list(self.answer.groups.iter().take(10).map(|summary| summary.id));
         Finding::degraded(
-            "group-not-started",
+            Problem::GroupNotStarted,
             format!("the application on {name} has not started group {group}, or the group was stopped"),
         )
         .evidence([format!("groups on {name} (up to 10 shown): {others}")])
@@ -232,7 +245,7 @@ impl RespondingServer<'_> {
         if let Some(divergence) = &status.divergence {
             let finding = match status.stopped {
                 Some(_) => diverged(self.asked),
-                None => Finding::degraded("resynchronizing", format!("{name} is replacing its diverged state"))
+                None => Finding::degraded(Problem::Resynchronizing, format!("{name} is replacing its diverged state"))
                     .step("Wait for it to receive a snapshot, which requires a leader that has not diverged."),
             };
             let own = divergence.own.map(|own| format!("{name} computed {own}; ")).unwrap_or_default();
@@ -244,18 +257,21 @@ impl RespondingServer<'_> {
         }
 
         if let Some(reason) = &status.stopped {
-            let finding = Finding::degraded("group-stopped", format!("group {group} has stopped on {name}: {reason}"))
-                .step("If the state machine failed, fix the application. If reading the log failed, check the disk.")
-                .step(
-                    "If it cannot restore a snapshot that another build wrote, follow \
+            let finding = Finding::degraded(
+                Problem::GroupStopped,
+                format!("group {group} has stopped on {name}: {reason}"),
+            )
+            .step("If the state machine failed, fix the application. If reading the log failed, check the disk.")
+            .step(
+                "If it cannot restore a snapshot that another build wrote, follow \
                      docs/operating/upgrades.md#rolling-back-a-bug.",
-                )
-                .step(format!("Restart {name} with the same arguments. It retries the operation that failed."))
-                .step(format!("If it stops again but other members do not, {}.", self.replacement()))
-                .step(
-                    "If one command stops every member and you cannot fix the application, find it with `raftctl log \
+            )
+            .step(format!("Restart {name} with the same arguments. It retries the operation that failed."))
+            .step(format!("If it stops again but other members do not, {}.", self.replacement()))
+            .step(
+                "If one command stops every member and you cannot fix the application, find it with `raftctl log \
                      DIRECTORY`, and discard it as described in docs/operating/disaster-recovery.md.",
-                );
+            );
             return Some(
                 finding.step(format!(
                     "If the error indicates a bug, report it with the output of {}.",
@@ -267,7 +283,7 @@ impl RespondingServer<'_> {
         if let Some(reason) = status.not_bootstrapped.as_ref().filter(|_| self.asked.awaits_first_snapshot()) {
             let cause = format!("group {group} is not bootstrapped on {name}: {reason}");
             return Some(
-                Finding::degraded("not-bootstrapped", cause)
+                Finding::degraded(Problem::NotBootstrapped, cause)
                     .step("Wait for the data to be stored and sent. The time that this takes depends on its size."),
             );
         }
@@ -275,15 +291,17 @@ impl RespondingServer<'_> {
         // A newly added member stays in the bootstrapping role until it receives the log.
         let is_added = self.asked.member.is_some() && self.survey.leader().is_some();
         if let Some(reason) = status.not_bootstrapped.as_ref().filter(|_| !is_added) {
-            let finding =
-                Finding::degraded("not-bootstrapped", format!("group {group} is not bootstrapped on {name}: {reason}"))
-                    .evidence(self.latest(EventKind::Refused));
+            let finding = Finding::degraded(
+                Problem::NotBootstrapped,
+                format!("group {group} is not bootstrapped on {name}: {reason}"),
+            )
+            .evidence(self.latest(EventKind::Refused));
             return Some(joining::steps(self.survey, self.asked, self.answer).into_iter().fold(finding, Finding::step));
         }
 
         if let Some(damage) = &status.damage {
             let finding = Finding::degraded(
-                "log-damaged",
+                Problem::LogDamaged,
                 format!("{name} has corrupt data on disk for group {group}"),
             )
             .evidence([damage.clone()])
@@ -310,14 +328,17 @@ impl RespondingServer<'_> {
 
         let is_outside = self.survey.configuration.is_some() && self.asked.member.is_none();
         (is_outside || status.removed.is_some()).then(|| {
-            Finding::degraded("not-a-member", format!("{name} is running but is no longer a member of group {group}"))
-                .evidence(self.latest(EventKind::Refused))
-                .step(format!(
-                    "The server was removed. Stop it, or if it has other groups, run `raftctl discard-group {group} \
+            Finding::degraded(
+                Problem::NotAMember,
+                format!("{name} is running but is no longer a member of group {group}"),
+            )
+            .evidence(self.latest(EventKind::Refused))
+            .step(format!(
+                "The server was removed. Stop it, or if it has other groups, run `raftctl discard-group {group} \
                      --address {}`.",
-                    crate::output::quoted(&self.asked.address)
-                ))
-                .step(format!("To have it return instead, run {}.", joining::add(self.survey, self.asked, None)))
+                crate::output::quoted(&self.asked.address)
+            ))
+            .step(format!("To have it return instead, run {}.", joining::add(self.survey, self.asked, None)))
         })
     }
 
@@ -339,7 +360,7 @@ impl RespondingServer<'_> {
                      must form a majority of the voters.",
                 ),
             ];
-            steps.into_iter().flatten().fold(Finding::degraded("no-vote-yet", cause), Finding::step)
+            steps.into_iter().flatten().fold(Finding::degraded(Problem::NoVoteYet, cause), Finding::step)
         })
     }
 
@@ -348,7 +369,7 @@ impl RespondingServer<'_> {
         let (name, directory, group) = (&self.name, self.answer.directory(), self.survey.group);
         if bootstrap::has_lost_bootstrap(self.survey, self.asked) {
             let cause = format!("{name} has only the first entry of an earlier attempt to bootstrap group {group}");
-            return Finding::degraded("other-lineage", cause).step(format!(
+            return Finding::degraded(Problem::OtherLineage, cause).step(format!(
                 "Run `raftctl abandon-group {group}`, which affects only that attempt, and have the application on \
                  {name} start the group again."
             ));
@@ -358,7 +379,7 @@ impl RespondingServer<'_> {
                 "{name} is a witness for a different lineage of group {group}: the group was bootstrapped again or \
                  recovered without it"
             );
-            return Finding::degraded("other-lineage", cause)
+            return Finding::degraded(Problem::OtherLineage, cause)
                 .step(self.discard_and_rejoin("Data cannot be recovered from a witness, so to have it rejoin"));
         }
 
@@ -372,7 +393,7 @@ impl RespondingServer<'_> {
              without it. {effect}"
         );
 
-        Finding::degraded("other-lineage", cause)
+        Finding::degraded(Problem::OtherLineage, cause)
             .evidence([format!("its log has {} entries, and its term is {}", status.last_index, status.term)])
             .step(
                 "Either choice discards the commands that only the other side has, even if they were acknowledged. Use \
@@ -414,7 +435,7 @@ impl RespondingServer<'_> {
         let refusals = refusals_of(survey, first).into_iter().chain(refusals_of(survey, self.asked)).take(2);
 
         Some(
-            Finding::degraded("cut-off", format!("{name} is running but cannot reach {missing}"))
+            Finding::degraded(Problem::CutOff, format!("{name} is running but cannot reach {missing}"))
                 .evidence(refusals)
                 .step("If this persists, check the network and the firewalls between them, in both directions.")
                 .step("If a rejected connection is shown above, follow the advice in that message.")
@@ -435,7 +456,7 @@ impl RespondingServer<'_> {
         // A slow member is reported as such, because that is why it is behind.
         (lacking > 0 && seconds > BEHIND_SECONDS && !status.health.is_slow()).then(|| {
             let cause = format!("{name} is behind by {seconds:.0} s or more; committed entries missing: {lacking}");
-            Finding::degraded("behind", cause)
+            Finding::degraded(Problem::Behind, cause)
                 .evidence(self.latest(EventKind::Warning))
                 .step("It should catch up automatically. If the count does not decrease, check its disk and network.")
                 .step(format!("Review {}, including the leader's warnings.", self.run("events --warnings")))
