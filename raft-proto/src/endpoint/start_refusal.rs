@@ -29,8 +29,9 @@ pub enum StartRefusal {
     /// See [`Standing::Superseded`](crate::stored::Standing::Superseded).
     #[error(
         "group {0} has been recovered or restored without this server, which must not continue as a second group. Its \
-         data is unchanged. To rejoin, run `raftctl discard-group {0}` on this server. If the recovery \
-         was a mistake, see \"If old servers return\" in docs/operating/disaster-recovery.md"
+         data is unchanged. To rejoin, move its data directory elsewhere and restart it. If it has other groups, run \
+         `raftctl discard-group {0}` on it instead. If the recovery was a mistake, \
+         see \"If old servers return\" in docs/operating/disaster-recovery.md"
     )]
     Superseded(GroupId),
     /// See [`Standing::Omitted`](crate::stored::Standing::Omitted).
@@ -54,8 +55,8 @@ pub enum StartRefusal {
     DuplicateAddress(String),
     /// The bootstrap arguments differ from those in the log.
     #[error(
-        "the group was bootstrapped with different arguments (cluster, group or member list): start it with the \
-         original arguments or without a member list. To change its members, request the change from the leader of the \
+        "the group was bootstrapped with different arguments (cluster, group, members or group settings): start it \
+         with the original arguments or without a member list. To change its members, request the change from the \
          running group and have the new servers join"
     )]
     DifferentArguments,

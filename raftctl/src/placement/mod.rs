@@ -90,7 +90,8 @@ pub(crate) fn discard_group(
     let (server, limit) = (operator.server(), target.timeout.unwrap_or(DISCARD_TIMEOUT));
     operator.discard_group(group, is_accepted, limit).map_err(explain)?;
 
-    let text = match operator.inactive_groups(limit).map_err(explain)?.discarded.contains(&group) {
+    // An application that has only this group may exit as soon as it is discarded.
+    let text = match operator.inactive_groups(limit).ok().is_none_or(|groups| groups.discarded.contains(&group)) {
         true => format!("server {server} has discarded group {group}. It can be added to the group again"),
         false => format!("nothing was changed, because server {server} does not have group {group}"),
     };

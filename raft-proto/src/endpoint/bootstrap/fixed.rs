@@ -126,8 +126,8 @@ impl Bootstrapping {
     ) -> Result<BootstrapEntry, String> {
         let payload = BootstrapEntry::read(entry)?;
         if payload.digest() != self.digest {
-            return Err("the group was bootstrapped with different arguments (cluster, group or member list): start \
-                        this server with the same arguments as the others"
+            return Err("the group was bootstrapped with different arguments (cluster, group, members or group \
+                        settings): start this server with the same arguments as the others"
                 .into());
         }
 

@@ -277,9 +277,9 @@ impl Bootstrap {
                 bootstrapping.introduced.remove(&from);
             }
             let reason = format!(
-                "servers {} and {from} were started for group {} with different arguments (cluster, group or member \
-                 list): start all initial members with the same arguments. After a restore, the other servers must \
-                 join, not bootstrap",
+                "servers {} and {from} were started for group {} with different arguments (cluster, group, members or \
+                 group settings): start all initial members with the same arguments. After a restore, the other \
+                 servers must join, not bootstrap",
                 cx.me(),
                 cx.id()
             );
