@@ -20,7 +20,7 @@
 #include <iostream>
 #include <random>
 
-#include <raft/unstable/evaluate.hpp>
+#include <raft/evaluate.hpp>
 #include <rocksdb/db.h>
 #include <rocksdb/utilities/checkpoint.h>
 #include <rocksdb/utilities/write_batch_with_index.h>

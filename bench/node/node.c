@@ -13,7 +13,7 @@
  */
 #include "common.h"
 
-#include <raft/unstable/evaluate.h>
+#include <raft/evaluate.h>
 
 enum { PROBE_RETRY_MS = 1 };
 

@@ -139,7 +139,8 @@ int32_t raft_client_query_submit(raft_client *client, const raft_read *reads, si
 
 /**
  * Immediately completes the submitted requests that have this tag with RAFT_ERR_CANCELLED. A command that has already
- * been sent completes with an unknown outcome. Does nothing if the requests have completed or the handle is invalid.
+ * been sent completes with RAFT_ERR_CONTACT_LOST and an unknown outcome instead. Does nothing if the requests have
+ * completed or the handle is invalid.
  */
 void raft_client_cancel(raft_client *client, uint64_t tag);
 

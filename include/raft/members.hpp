@@ -41,7 +41,7 @@ struct native_settings {
 /// One part of a membership change.
 class change {
 public:
-    /// Adds a server. Its ID must never have been used in this group.
+    /// Adds a server, which may have been a member before.
     static change add(const member &member) {
         change change(RAFT_CHANGE_ADD, member.id);
         change.native_.role = static_cast<std::uint32_t>(member.role);

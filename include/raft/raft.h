@@ -22,6 +22,7 @@
  *     admin.h          settings reference, events, status, membership changes, consistency checks, recovery
  *     client.h         clients that use a group over the network without being members
  *     coordination.h   a built-in state machine with keys, leases, elections and locks
+ *     evaluate.h       running commands only on the leader, so that they need not be deterministic
  *
  *   See docs/reference/stability.md for the compatibility guarantees.
  *
@@ -464,7 +465,7 @@ int32_t raft_config_new(const char *cluster, uint64_t id, const char *data_dir, 
                         raft_error **error);
 
 /**
- * Changes a setting. See admin.h for the full list. To get started, you need at most the following:
+ * Changes a setting. See admin.h for the main ones. To get started, you need at most the following:
  *
  * - `secret_file`: a file with the secret shared by all servers, created by `raftctl secret`. Required if the servers
  *   run on different machines.
@@ -518,9 +519,9 @@ typedef struct raft_server raft_server;
  * - `out`: receives the server. Release it with raft_server_free.
  *
  * If a server that has the `name` setting finds corruption that it cannot repair, it moves the files to the "damaged"
- * subdirectory and starts empty. This requires at least three `initial_members`, a `replace_after_ms` other than
- * "off", and no existing "damaged" subdirectory. Otherwise the call fails with RAFT_ERR_STORAGE. See
- * docs/operating/troubleshooting.md.
+ * subdirectory and starts empty. This requires a secret or certificates, at least three `initial_members`, a
+ * `replace_after_ms` other than "off", and no existing "damaged" subdirectory. Otherwise the call fails with
+ * RAFT_ERR_STORAGE. See docs/operating/troubleshooting.md.
  *
  * Blocks while reading the log, typically for tens of milliseconds. Must not be called from a callback.
  *
@@ -754,10 +755,7 @@ typedef struct raft_state_machine {
      * `restore`. Never called if `version` is 0.
      */
     void (*set_group_version)(void *user, uint32_t version);
-    /**
-     * Optional, and unstable. Runs commands on the leader, so that `apply` receives only their effects. See
-     * unstable/evaluate.h.
-     */
+    /** Optional. Runs commands on the leader, so that `apply` receives only their effects. See evaluate.h. */
     int32_t (*evaluate)(void *user, const raft_command *commands, size_t count, raft_apply_results *results);
 } raft_state_machine;
 

@@ -57,8 +57,8 @@
  *   client          Accesses a group from an application that is not a member (client.hpp).
  *   kv              Keys, leases, elections and locks, without writing a state machine (coordination.hpp).
  *
- *   Use admin.hpp to inspect and recover data directories, unstable/evaluate.hpp to run commands only on the leader,
- *   and unstable/simulator.hpp to test a state machine.
+ *   Use admin.hpp to inspect and recover data directories, evaluate.hpp to run commands only on the leader, and
+ *   unstable/simulator.hpp to test a state machine.
  *
  *   Each method wraps the C function of the same name, except that `new_session` wraps raft_session_new. See raft.h and
  *   the other C headers for the full reference on outcomes, settings, threading and errors.

@@ -68,7 +68,7 @@ struct command {
     bool is_tick = false;
     /// The group's version at this command. Apply the command exactly as that version of the state machine did.
     std::uint32_t version = 0;
-    /// True if `data` is the effect that the leader gave a command or a tick (see unstable/evaluate.hpp).
+    /// True if `data` is the effect that the leader gave a command or a tick (see evaluate.hpp).
     bool is_effect = false;
 
     /// Reports that this command changed `key`, so that queries waiting on a prefix of `key` are run again.
@@ -250,9 +250,9 @@ public:
     /// older state than the one that the command is later applied to.
     virtual returned<void> validate(const command &) const { return returned<void>(); }
 
-    /// Returns a digest of the state for group::check_consistency. Equal states must have equal digests. By default
-    /// there is no digest, which excludes this replica from the comparison. It is called only for a consistency check,
-    /// so it may read the whole state.
+    /// Returns a digest of the state, with which the servers check about once a second that they agree. Equal states
+    /// must have equal digests. Maintain it incrementally, because automatic checks stop if it takes more than about
+    /// 10 ms. By default there is no digest, which excludes this replica from the comparison.
     ///
     /// Digests are recorded in the log, so change how they are computed only together with the version.
     virtual returned<std::optional<raft::digest>> digest() const { return std::optional<raft::digest>(); }
@@ -290,7 +290,7 @@ public:
 private:
     friend struct detail::callbacks;
 
-    /// Overridden in unstable/evaluate.hpp, so that other programs do not depend on unstable symbols.
+    /// Overridden in evaluate.hpp, because a state machine with this callback makes its group evaluate.
     virtual decltype(raft_state_machine::evaluate) raft_evaluate_callback() const noexcept { return nullptr; }
 };
 

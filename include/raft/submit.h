@@ -212,8 +212,8 @@ enum {
      */
     RAFT_COMMAND_TICK = 2,
     /**
-     * The data is the effect that the leader's `evaluate` gave a command or a tick (see unstable/evaluate.h). This flag
-     * is the same on every server.
+     * The data is the effect that the leader's `evaluate` gave a command or a tick (see evaluate.h). This flag is the
+     * same on every server.
      */
     RAFT_COMMAND_EFFECT = 4,
 };

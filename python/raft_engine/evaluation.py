@@ -1,4 +1,4 @@
-"""State machines that run each command once, on the leader, and replicate its effect. This module is unstable."""
+"""State machines that run each command once, on the leader, and replicate its effect."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ trap 'rm -rf "$work"' EXIT
 # shellcheck disable=SC2086 # Word splitting is intended for the headers, tools and flags.
 {
     version_script $frozen_headers $unstable_headers >"$work/simulator.versions"
-    version_script $frozen_headers unstable/evaluate.h unstable/bindings.h >"$work/plain.versions"
+    version_script $frozen_headers unstable/bindings.h >"$work/plain.versions"
 }
 
 # functions KIND PREFIX: prints the functions in a version script, each preceded by PREFIX.

@@ -6,8 +6,8 @@ abi=1
 
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$root/Cargo.toml" | head -n 1)
 # The C headers in dependency order.
-frozen_headers="raft.h submit.h snapshot.h client.h admin.h coordination.h"
-unstable_headers="unstable/evaluate.h unstable/bindings.h unstable/simulator.h"
+frozen_headers="raft.h submit.h snapshot.h client.h admin.h coordination.h evaluate.h"
+unstable_headers="unstable/bindings.h unstable/simulator.h"
 
 # version_script HEADER...: the linker's version script for these headers.
 version_script() {

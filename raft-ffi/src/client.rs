@@ -174,7 +174,8 @@ pub unsafe extern "C" fn raft_client_query_submit(
 }
 
 /// Immediately completes the submitted requests that have this tag with RAFT_ERR_CANCELLED. A command that has already
-/// been sent completes with an unknown outcome. Does nothing if the requests have completed or the handle is invalid.
+/// been sent completes with RAFT_ERR_CONTACT_LOST and an unknown outcome instead. Does nothing if the requests have
+/// completed or the handle is invalid.
 #[unsafe(no_mangle)]
 pub extern "C" fn raft_client_cancel(client: *mut raft_client, tag: u64) {
     infallible_entry((), || _ = live::client(client).map(|client| client.cancel(tag)));

@@ -108,7 +108,7 @@ pub unsafe extern "C" fn raft_config_new(
     unsafe { entry(error, || store_required(out, body)) }
 }
 
-/// Changes a setting. See admin.h for the full list. To get started, you need at most the following:
+/// Changes a setting. See admin.h for the main ones. To get started, you need at most the following:
 ///
 /// - `secret_file`: a file with the secret shared by all servers, created by `raftctl secret`. Required if the servers
 ///   run on different machines.

@@ -127,8 +127,8 @@ pub const RAFT_RECOVER_ACCEPT_REPLAYED_STATE: u32 = 2;
 /// member, and becomes the leader when it starts. The server must not be running.
 ///
 /// The server's log is kept up to the first corrupt entry, if any, and is treated as committed. All other committed
-/// entries are lost. The group gets a new lineage, so its former members can never rejoin, except as new servers with
-/// an empty directory and a new ID. Other groups in the directory are not affected.
+/// entries are lost. The group gets a new lineage, so its former members must discard their copies of it before they
+/// can rejoin. Other groups in the directory are not affected.
 ///
 /// Read raft_recovery_warning and docs/operating/disaster-recovery.md first. They explain which server to choose and
 /// what to do with the others.

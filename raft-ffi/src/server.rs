@@ -21,9 +21,9 @@ use crate::error::{
 /// - `out`: receives the server. Release it with raft_server_free.
 ///
 /// If a server that has the `name` setting finds corruption that it cannot repair, it moves the files to the "damaged"
-/// subdirectory and starts empty. This requires at least three `initial_members`, a `replace_after_ms` other than
-/// "off", and no existing "damaged" subdirectory. Otherwise the call fails with RAFT_ERR_STORAGE. See
-/// docs/operating/troubleshooting.md.
+/// subdirectory and starts empty. This requires a secret or certificates, at least three `initial_members`, a
+/// `replace_after_ms` other than "off", and no existing "damaged" subdirectory. Otherwise the call fails with
+/// RAFT_ERR_STORAGE. See docs/operating/troubleshooting.md.
 ///
 /// Blocks while reading the log, typically for tens of milliseconds. Must not be called from a callback.
 ///

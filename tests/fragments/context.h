@@ -5,7 +5,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <raft/unstable/bindings.h>
-#include <raft/unstable/evaluate.h>
+#include <raft/evaluate.h>
 #include <raft/unstable/simulator.h>
 
 typedef struct sqlite3 sqlite3;

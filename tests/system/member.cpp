@@ -7,7 +7,7 @@
 #include <thread>
 
 #include <raft/coordination.hpp>
-#include <raft/unstable/evaluate.hpp>
+#include <raft/evaluate.hpp>
 
 #include "controls.h"
 

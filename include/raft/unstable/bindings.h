@@ -12,6 +12,7 @@
 
 #include "../client.h"
 #include "../coordination.h"
+#include "../evaluate.h"
 #include "../snapshot.h"
 
 #ifdef __cplusplus

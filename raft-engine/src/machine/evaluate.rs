@@ -6,8 +6,6 @@ use super::state_machine::ApplyBatch;
 
 /// The commands that are passed to [`StateMachine::evaluate`](crate::StateMachine::evaluate), and their outcomes. A
 /// command has no effect and an empty result unless you set them.
-///
-/// This interface is unstable, and may change in any release.
 pub struct EvaluateBatch<'a>(&'a mut Evaluation);
 
 impl<'a> EvaluateBatch<'a> {

@@ -105,7 +105,7 @@ pub trait StateMachine: Send {
         false
     }
 
-    /// Runs commands on the leader, before they are appended to the log. This method is unstable.
+    /// Runs commands on the leader, before they are appended to the log.
     ///
     /// Give each command an *effect* and a result, or reject it. Every replica, including this one, later receives the
     /// effects in `apply`, as commands with [`is_effect`](Command::is_effect) set. Only `apply` has to be

@@ -138,7 +138,7 @@ const HEADERS: [Header; 9] = [
         ],
     },
     Header {
-        path: "unstable/evaluate.h",
+        path: "evaluate.h",
         opening: include_str!("openings/evaluate.h"),
         sections: &[("Effects", "apply_results_set_effect")],
     },

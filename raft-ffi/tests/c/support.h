@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <raft/unstable/bindings.h>
-#include <raft/unstable/evaluate.h>
+#include <raft/evaluate.h>
 #include <raft/unstable/simulator.h>
 #include <string.h>
 #include <time.h>

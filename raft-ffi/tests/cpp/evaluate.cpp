@@ -2,7 +2,7 @@
 #include <random>
 #include <thread>
 
-#include <raft/unstable/evaluate.hpp>
+#include <raft/evaluate.hpp>
 
 #include "support.hpp"
 

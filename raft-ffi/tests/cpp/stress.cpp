@@ -11,7 +11,7 @@
 #include <thread>
 
 #include <raft/unstable/bindings.h>
-#include <raft/unstable/evaluate.h>
+#include <raft/evaluate.h>
 
 #include "support.hpp"
 

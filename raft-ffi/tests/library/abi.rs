@@ -91,7 +91,7 @@ fn a_function_has_the_symbol_version_that_introduced_it() {
 
 /// The functions that a shared library exports. Each must have a version.
 fn exported(library: &str) -> BTreeSet<String> {
-    let (mut exported, frozen) = (BTreeSet::new(), functions_of(&support::text_of(&support::HEADERS[..6])));
+    let (mut exported, frozen) = (BTreeSet::new(), functions_of(&support::text_of(&support::HEADERS[..7])));
     let unstable = format!("LIBRAFT_UNSTABLE_{}", env!("CARGO_PKG_VERSION").replace('-', "_"));
 
     for symbol in defined(&["-D", "--defined-only"], library) {

@@ -29,8 +29,8 @@ pub(crate) const HEADERS: [&str; 9] = [
     "client.h",
     "admin.h",
     "coordination.h",
+    "evaluate.h",
     "unstable/bindings.h",
-    "unstable/evaluate.h",
     "unstable/simulator.h",
 ];
 

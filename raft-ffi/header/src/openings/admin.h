@@ -17,7 +17,7 @@
  * Pass these settings to raft_config_set. Sizes are in bytes and durations in milliseconds, written as decimal
  * integers. Zero is valid only where the table mentions it. The minimum is 1 MiB for `segment_bytes`, and 4096 for
  * `queue_bytes`, `uncommitted_bytes`, `in_flight_bytes`, `connection_bytes` and `forward_bytes`. Limits apply only to
- * new requests, so you can lower any of them later, one server at a time. See docs/reference/settings.md for details.
+ * new requests, so you can lower any of them later, one server at a time. docs/reference/settings.md lists them all.
  *
  * | key                        | default    | meaning                                                                 |
  * |----------------------------|------------|-------------------------------------------------------------------------|
@@ -85,11 +85,12 @@
  *
  * STATE DIGESTS: raft_state_machine.digest
  *
- *   This callback computes a digest of the state for raft_group_check_consistency. Equal states must produce equal
- *   digests, and different states should produce different digests. It is called between two batches, after the same
- *   command on every server. `digest` points to RAFT_DIGEST_BYTES zeroed bytes; fill in as many as you need. Return 0
- *   on success, or nonzero if a digest is not available now. A slow callback delays commands but not heartbeats. If the
- *   callback is NULL or returns RAFT_ERR_UNAVAILABLE, this server's state is not compared, and no warning is logged.
+ *   This callback computes a digest of the state, with which the servers check about once a second that they agree.
+ *   Equal states must produce equal digests, and different states should produce different digests. Maintain it
+ *   incrementally, because automatic checks stop if it takes more than about 10 ms. It is called between two batches,
+ *   after the same command on every server. `digest` points to RAFT_DIGEST_BYTES zeroed bytes; fill in as many as you
+ *   need. Return 0 on success, or nonzero if a digest is not available now. If the callback is NULL or returns
+ *   RAFT_ERR_UNAVAILABLE, this server's state is not compared, and no warning is logged.
  */
 
 #include "submit.h"

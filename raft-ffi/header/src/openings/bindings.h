@@ -10,4 +10,5 @@
 
 #include "../client.h"
 #include "../coordination.h"
+#include "../evaluate.h"
 #include "../snapshot.h"

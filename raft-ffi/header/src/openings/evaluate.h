@@ -1,11 +1,8 @@
 /*
- * unstable/evaluate.h: runs each command once, on the leader, and replicates its effect.
+ * evaluate.h: runs each command once, on the leader, and replicates its effect.
  *
  * SPDX-License-Identifier: Apache-2.0 OR MIT
  * NOTE
- *
- * UNSTABLE: any release may change or remove the declarations in this header, so code that uses them must be rebuilt
- * for each release. Their symbols are versioned per release, and the glibc loader rejects a mismatched library.
  *
  * If you set raft_state_machine.evaluate, the leader calls it with a batch of commands before they are appended to the
  * log. Give each one an effect and a result (raft_apply_results_set), or reject it (raft_apply_results_reject). Every
@@ -23,7 +20,7 @@
  * before the switch reach `apply` as they were proposed. See docs/developing/evaluation.md.
  */
 
-#include "../submit.h"
+#include "submit.h"
 
 /* The rejection code of a command on which `evaluate` has failed. */
 #define RAFT_EVALUATION_FAILED INT32_MIN

@@ -22,6 +22,7 @@
  *     admin.h          settings reference, events, status, membership changes, consistency checks, recovery
  *     client.h         clients that use a group over the network without being members
  *     coordination.h   a built-in state machine with keys, leases, elections and locks
+ *     evaluate.h       running commands only on the leader, so that they need not be deterministic
  *
  *   See docs/reference/stability.md for the compatibility guarantees.
  *

@@ -8,7 +8,7 @@
  *
  * If two copies of your state fit in memory, the `save` and `restore` callbacks in raft.h are all you need. For a
  * larger state, implement the `snapshot_...` callbacks described here, which write the snapshot in chunks while
- * commands continue to be applied. See docs/developing/c-and-cpp.md.
+ * commands continue to be applied. See docs/developing/c.md.
  *
  * raft_state_machine.snapshot_begin
  *

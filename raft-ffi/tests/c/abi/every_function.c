@@ -7,7 +7,7 @@
  * object, and `call_all` calls all the others.
  */
 #include <raft/unstable/bindings.h>
-#include <raft/unstable/evaluate.h>
+#include <raft/evaluate.h>
 #include <raft/unstable/simulator.h>
 #include <string.h>
 #include <sys/wait.h>

@@ -336,7 +336,7 @@ fn an_unanswered_peer_has_a_lower_linger_limit() {
     }
 }
 
-/// All unknown peers share a read rate of 4 MiB per second, as documented in docs/operating/security.md.
+/// All unknown peers share a read rate of 4 MiB per second, as documented in docs/internals/security.md.
 #[test]
 fn members_do_not_wait_for_unknown_peers() {
     const LENGTH: usize = 4 << 20;

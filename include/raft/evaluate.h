@@ -1,11 +1,8 @@
 /*
- * unstable/evaluate.h: runs each command once, on the leader, and replicates its effect.
+ * evaluate.h: runs each command once, on the leader, and replicates its effect.
  *
  * SPDX-License-Identifier: Apache-2.0 OR MIT
  * Made by `make header`. Do not edit.
- *
- * UNSTABLE: any release may change or remove the declarations in this header, so code that uses them must be rebuilt
- * for each release. Their symbols are versioned per release, and the glibc loader rejects a mismatched library.
  *
  * If you set raft_state_machine.evaluate, the leader calls it with a batch of commands before they are appended to the
  * log. Give each one an effect and a result (raft_apply_results_set), or reject it (raft_apply_results_reject). Every
@@ -22,10 +19,10 @@
  * A group switches to evaluation once all of its members have the callback, and never switches back. Commands from
  * before the switch reach `apply` as they were proposed. See docs/developing/evaluation.md.
  */
-#ifndef RAFT_UNSTABLE_EVALUATE_H
-#define RAFT_UNSTABLE_EVALUATE_H
+#ifndef RAFT_EVALUATE_H
+#define RAFT_EVALUATE_H
 
-#include "../submit.h"
+#include "submit.h"
 
 /* The rejection code of a command on which `evaluate` has failed. */
 #define RAFT_EVALUATION_FAILED INT32_MIN
@@ -54,4 +51,4 @@ int32_t raft_apply_results_set_effect(raft_apply_results *results, size_t positi
 }
 #endif
 
-#endif /* RAFT_UNSTABLE_EVALUATE_H */
+#endif /* RAFT_EVALUATE_H */

@@ -1,15 +1,13 @@
 /*
- * unstable/evaluate.hpp: a state machine that runs each command once, on the leader, and replicates its effect.
+ * evaluate.hpp: a state machine that runs each command once, on the leader, and replicates its effect.
  *
  * SPDX-License-Identifier: Apache-2.0 OR MIT
- *
- * UNSTABLE: any release may change or remove the declarations in this header.
  */
-#ifndef RAFT_UNSTABLE_EVALUATE_HPP
-#define RAFT_UNSTABLE_EVALUATE_HPP
+#ifndef RAFT_EVALUATE_HPP
+#define RAFT_EVALUATE_HPP
 
 #include <raft/raft.hpp>
-#include <raft/unstable/evaluate.h>
+#include <raft/evaluate.h>
 
 namespace raft {
 #ifdef RAFT_NO_EXCEPTIONS
@@ -90,4 +88,4 @@ private:
 } // namespace throwing or returning
 } // namespace raft
 
-#endif // RAFT_UNSTABLE_EVALUATE_HPP
+#endif // RAFT_EVALUATE_HPP
