@@ -97,11 +97,6 @@ def remove_links(page: Path, source: str) -> None:
     page.write_text(without_links(page.read_text(), source))
 
 
-def tutorial_as_readme(language: str, directory: Path) -> None:
-    shutil.copyfile(ROOT / f"docs/getting-started/{language}.md", directory / "README.md")
-    remove_links(directory / "README.md", "docs/getting-started")
-
-
 def pack(directory: Path) -> None:
     """Write a directory to a reproducible archive of the same name in dist/."""
     ownership = ["--owner=0", "--group=0", "--numeric-owner"]
@@ -187,7 +182,7 @@ def python(work: Path) -> None:
 def node(work: Path) -> None:
     headers = Path(run("node", "-p", "process.execPath").strip()).parents[1] / "include/node"
     sources = sorted(ROOT.glob("bindings/node/src/*.c"))
-    tutorial_as_readme("node", copy_licenses(copy_sources("bindings/node", work)))
+    remove_links(copy_licenses(copy_sources("bindings/node", work)) / "README.md", "bindings/node")
     for target in RELEASED:
         link(target, work / "prebuilds" / system_of(target, "x64", "arm64") / "libraft.node", f"-I{headers}", *sources)
     run("npm", "pack", "--silent", "--pack-destination", DIST, directory=work)
@@ -215,7 +210,7 @@ def go(work: Path) -> None:
     (served / f"v{VERSION}.info").write_text(f'{{"Version": "v{VERSION}"}}\n')
     shutil.copy(module / "go.mod", served / f"v{VERSION}.mod")
 
-    tutorial_as_readme("go", copy_licenses(module, has_library=False))
+    remove_links(copy_licenses(module, has_library=False) / "README.md", "bindings/go")
     with zipfile.ZipFile(served / f"v{VERSION}.zip", "w") as packed:
         for file in sorted(path for path in module.rglob("*") if path.is_file()):
             packed.writestr(zipfile.ZipInfo(str(file.relative_to(work))), file.read_bytes(), zipfile.ZIP_DEFLATED)

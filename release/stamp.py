@@ -25,8 +25,8 @@ MAVEN_GROUP = ".".join([*reversed(HOST.replace("github.com", "github.io").split(
 """Maven Central assigns a group ID to the owner of the corresponding domain or GitHub account."""
 
 _NUMBERS = zip(["MAJOR", "MINOR", "PATCH"], re.split(r"[.-]", VERSION))
-_MAVEN = ["bindings/java/pom.xml", "docs/getting-started/java.md"]
-_GO = ["bindings/go/**/*.go", "bindings/go/go.mod", "tests/bindings/go/*", "docs/getting-started/go.md"]
+_MAVEN = ["bindings/java/pom.xml", "bindings/java/README.md"]
+_GO = ["bindings/go/**/*.go", "bindings/go/go.mod", "tests/bindings/go/*", "bindings/go/README.md"]
 # Each tuple holds: file globs, a regex for the text before the value, a regex for the value, and the expected value.
 COPIES = [
     (["Cargo.toml"], r'version = "=(?=.*" \}$)', r'[^"]+', VERSION),

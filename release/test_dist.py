@@ -324,7 +324,7 @@ def test_the_tutorial_works(cluster: Cluster, language: str, monkeypatch: pytest
     seconds = run_tutorial(language, cluster, cluster.directory)
     assert seconds < 60 or language == "rust"
     if language == "java":
-        (command,) = re.findall("`(mvn install:.*?)`", (ROOT / "docs/getting-started/java.md").read_text())
+        (command,) = re.findall("`(mvn install:.*?)`", (ROOT / "bindings/java/README.md").read_text())
         shell(f"{command} --quiet", cluster.directory)
     if language == "go":
         shell(

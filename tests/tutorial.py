@@ -1,4 +1,4 @@
-"""Parses the tutorials in docs/getting-started for testing. Each tutorial runs a counter on three servers."""
+"""Parses the tutorials for testing. Each tutorial runs a counter on three servers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cluster import Cluster, Process
 
-PAGES = Path(__file__).resolve().parents[1] / "docs/getting-started"
+ROOT = Path(__file__).resolve().parents[1]
 
 
 def own_host(cluster: Cluster) -> str:
@@ -21,7 +21,9 @@ class Tutorial:
     """A tutorial's installation commands, program source and file name, and build and run commands."""
 
     def __init__(self, language: str) -> None:
-        text = (PAGES / f"{language}.md").read_text()
+        is_binding = language in ("go", "java", "node")
+        page = f"bindings/{language}/README.md" if is_binding else f"docs/getting-started/{language}.md"
+        text = (ROOT / page).read_text()
         self.install, commands, *_ = re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
         self.file, self.program = re.search(r"^Save this as `(.*?)`:\n\n```\w+\n(.*?)^```", text, re.M | re.S).groups()
         self.build, _, first_server = commands.rstrip().rpartition("\n")

@@ -166,8 +166,17 @@ def test_c_tutorial_matches_the_counter_example() -> None:
     assert Tutorial("c").program == (ROOT / "examples/counter.c").read_text()
 
 
+def test_cpp_blocks_compile(scratch: Scratch) -> None:
+    # Complete programs are run by other tests. The remaining blocks are either methods or statements.
+    source = f'#include "{HERE}/context.hpp"\n'
+    for number, block in enumerate(block for block in blocks("cpp") if "#include" not in block.text):
+        head = f"struct fragment_{number} : seats" if " override " in block.text else f"void fragment_{number}()"
+        source += f'#line {block.line} "{block.page}"\n{head} {{\n{block.text}}};\n'
+    flags = ["-std=c++23", "-Wall", "-Wextra", "-Werror", "-fsyntax-only", f"-I{ROOT}/include"]
+    scratch.check(*shlex.split(os.environ.get("CXX", "c++")), *flags, scratch.write("fragments.cpp", source))
+
+
 def test_cpp_tutorial_runs(scratch: Scratch, cluster) -> None:
-    assert len(blocks("cpp")) == 1, "only the C++ block in the tutorial is compiled"
     (tutorial := Tutorial("cpp")).save(cluster)
     library = [f"-I{ROOT}/include", BUILT / "libraft.a", "-lpthread", "-ldl"]
     scratch.check(*shlex.split(os.environ.get("CXX", "c++")), "-std=c++23", tutorial.file, *library, "-o", "counter")

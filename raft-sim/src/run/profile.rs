@@ -17,7 +17,7 @@ use crate::random::Rng;
 use crate::run::features::{Feature, Features};
 use crate::run::options::Options;
 
-/// With smaller segments, a full disk may require operator intervention (docs/operating/troubleshooting.md).
+/// With smaller segments, a full disk may require operator intervention (docs/internals/disk-format.md).
 pub(crate) const SAFE_SEGMENT_BYTES: u64 = 512 << 10;
 
 /// Few snapshots are larger than this. If one is, the next attempt picks a new random size.

@@ -24,7 +24,7 @@ const DELAY: Duration = Duration::from_millis(200);
 /// The number of commands that must commit under a healthy leader.
 const COMMANDS: u32 = 8;
 /// Time limit for the group to work around the fault, and for the member to recover afterward. A member that is taking
-/// a snapshot needs up to 30 seconds to notice the fault (docs/operating/slow-members.md).
+/// a snapshot needs up to 30 seconds to notice the fault (docs/internals/member-health.md).
 const TIME_LIMIT: Duration = Duration::from_secs(42);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
