@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>org.example</groupId>
   <artifactId>libraft-engine</artifactId>
-  <version>1.0.0-rc.2</version>
+  <version>1.0.0-rc.3</version>
   <name>libraft</name>
   <description>An embedded Raft consensus engine for Java.</description>
   <url>https://example.org/libraft</url>
