@@ -136,6 +136,10 @@ exemptions! {
     DeletedUnawares: "operating/membership.md",
         "A new member that has not received anything yet knows only its join contacts. If none of them is still a \
          member, it waits until you stop it.";
+    /// An empty server does not learn of a deletion while another server still runs the group from before a recovery.
+    DeletionDisputed: "operating/membership.md",
+        "accepts a deletion only after all of its initial members or join contacts have confirmed that they do not \
+         have another lineage";
     /// A witness keeps the newest entries for as long as a full voter with a slow disk does not have them.
     WitnessOfSlowVoter: "operating/high-availability.md",
         "If one of them stays too slow to catch up, the witness is never empty.";

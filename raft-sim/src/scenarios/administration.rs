@@ -168,8 +168,16 @@ pub(crate) fn is_deleted_everywhere(world: &World, group: usize) -> Option<Resul
         !contacts.is_empty() && has_no_source && !knows(server) && !invariants.has_bootstrap_entry(server)
     };
 
+    let has_other_lineage = |server: usize| {
+        let is_running = world.endpoint(server).is_some_and(|endpoint| endpoint.is_started(id));
+        invariants.was_left_behind(server) && is_running && world.is_up(server, group)
+    };
+    let is_disputed =
+        |server: usize| !invariants.has_bootstrap_entry(server) && (0..world.profile.servers).any(has_other_lineage);
+
     let behind = (members.iter().copied())
         .filter(|&server| !knows(server) && !has_nothing(server) || world.is_up(server, group) || has_files(server))
+        .filter(|&server| !world.exemptions.grant(Exemption::DeletionDisputed, is_disputed(server)))
         .find(|&server| !world.exemptions.grant(Exemption::DeletedUnawares, cannot_learn(server)));
     Some(behind.map_or(Ok(()), |server| Err(format!("group {group} is deleted, but server {server} still has it"))))
 }

@@ -124,7 +124,9 @@ impl Extension for Digests {
                 Ok(())
             }
             Output::CheckPassed { group, entry } => self.check_passed_result(world, server, group, entry),
-            Output::HostEvent(HostEvent::Diverged { group, check }) => {
+            Output::HostEvent(HostEvent::Diverged { group, check })
+                if !world.invariants[group_at(*group)].was_left_behind(server) =>
+            {
                 self.check_difference(world, group_at(*group), check)
             }
             Output::Outcome { group, tag, outcome: Outcome::ConsistencyChecked(check) } => {
