@@ -488,25 +488,26 @@ fn a_witness_accepts_an_effect_that_is_larger_than_its_log_should_be() {
 fn a_leader_stays_while_it_reads_back_a_large_effect() {
     let mut cluster = Cluster::unstarted(3, 1, |_, settings| {
         (settings.segment_bytes, settings.log_target_bytes) = (512 << 10, 1 << 20);
-        (settings.max_entry_bytes, settings.cache_bytes) = (4_096, 4_096);
+        (settings.max_entry_bytes, settings.cache_bytes, settings.in_flight_bytes) = (4_096, 4_096, 8 << 20);
     });
     cluster.evaluators.extend(1..=3);
     (1..=3).for_each(|id| cluster.start(id));
     cluster.wait_for_leader();
     cluster.make_leader(1);
 
+    // All parts become deliverable at once, when they have just left the leader's cache.
     cluster.slow_log = Some((1, Vec::new()));
     let tag = cluster.propose_together(1, &[(None, b"large")]);
-    cluster.advance(300);
+    cluster.advance(195);
     cluster.slow_reads = Some(Vec::new());
     cluster.complete_slow_work();
+    cluster.settle();
+    let status = cluster.status(1);
+    assert!(status.commit_index == status.last_index && status.applied_index < status.commit_index);
+    assert_eq!(status.health, crate::types::MemberHealth::Healthy, "it would hand over at its next heartbeat");
+
     cluster.advance(500);
     assert_eq!(cluster.leader(), Some(1));
-
-    while cluster.slow_reads.as_ref().is_some_and(|reads| !reads.is_empty()) {
-        cluster.complete_reads();
-        cluster.advance(10);
-    }
     assert_eq!(cluster.results(1, tag), ["1"]);
 }
 
