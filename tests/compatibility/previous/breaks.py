@@ -60,6 +60,11 @@ BREAKS: list[Break] = [
         ),
     ),
     Break(
+        program="examples/test_databases.py::test_rocksdb_replicas_stay_equal",
+        step="any other server now needs `raftctl restore --only-this-server`",
+        edits=(Edit("examples/test_databases.py", '"--name", "b"', '"--name", "b", "--only-this-server"'),),
+    ),
+    Break(
         program="tests/fragments/test_fragments.py::test_js_blocks_run",
         step="`plaintext=anywhere` for the peer port",
         edits=(
