@@ -311,7 +311,7 @@ impl Endpoint {
 
     /// Extracts the completions of client requests from the effects, and attaches the queries to client reads.
     fn take_effects_for_clients(&mut self, now: Time) {
-        let mut ended = Vec::new();
+        let (mut ended, mut has_new_probe) = (Vec::new(), false);
         self.shared.effects.retain_mut(|effect| match effect {
             Effect::Complete { request_ids, outcome, .. } => {
                 ended.extend(request_ids.extract_if(.., |it| it.is_from_client()).map(|it| (it, outcome.clone())));
@@ -324,6 +324,7 @@ impl Endpoint {
                     let queries = self.clients.take_queries(request_id);
                     for probe in queries.iter().filter(|query| query.request.is_none()) {
                         self.clients.probes.add(now, *group, probe.request_id);
+                        has_new_probe = true;
                     }
                     *work = Work::Query { after, queries };
                 }
@@ -342,6 +343,9 @@ impl Endpoint {
         for (request_id, outcome) in ended {
             self.on_client_request_ended(request_id, outcome);
         }
+        if has_new_probe {
+            self.report_evaluations();
+        }
     }
 
     /// Notifies clients of member changes and long callbacks, and closes the connections that have timed out or whose
@@ -352,6 +356,7 @@ impl Endpoint {
         busy.retain(|&id| !self.give_up_on_callback(id));
         self.report_busy(&busy);
         self.clients.forget_answered_probes();
+        self.report_evaluations();
         self.reject_trickling_calls(now);
 
         let mut served = std::mem::take(&mut self.clients.served);

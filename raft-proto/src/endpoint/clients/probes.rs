@@ -4,11 +4,15 @@
 //! applied. Under overload, that takes longer than a client waits for a sign of progress. Every member has the same
 //! backlog, so a client that left would only start waiting again. A member therefore reports that it is busy when its
 //! state machine advances. A member that hangs, is cut off or has fallen behind the leader stays silent.
+//!
+//! A leader that evaluates holds the backlog in its queue, and a probe waits for the running call. It reports that it
+//! is busy to the clients whose commands are in that queue, because every other member would forward them there.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::calls::Pending;
+use super::connection::Kind;
 use super::{Clients, SWEEP_INTERVAL};
 use crate::client::wire::Reply;
 use crate::endpoint::Endpoint;
@@ -54,6 +58,24 @@ impl Endpoint {
         });
         if !probes.is_empty() {
             self.clients.probes.0.insert(group, probes);
+        }
+    }
+
+    /// Tells the clients that are waiting for both a probe and a proposal that their leader is evaluating.
+    pub(super) fn report_evaluations(&mut self) {
+        let is_evaluating = |group: GroupId| {
+            let machine = self.groups.get(group).map(|slot| &slot.common.machine);
+            machine.is_some_and(|it| it.owes_evaluation && !it.is_evaluation_long) && self.keeps_pace(group)
+        };
+        let proposer = |(probe, _): &(RequestId, Time)| {
+            let Pending::Query(caller, _) = self.clients.pending.get(probe)? else { return None };
+            let connection = self.clients.connections.get(&caller.connection)?;
+            (connection.open(Kind::Command) + connection.open(Kind::Other) > 0).then_some(caller.connection)
+        };
+
+        let probes = self.clients.probes.0.iter().filter(|(group, _)| is_evaluating(**group));
+        for id in Vec::from_iter(probes.flat_map(|(_, probes)| probes).filter_map(proposer)) {
+            self.clients.change(id, |connection| connection.reply(Reply::Busy));
         }
     }
 

@@ -186,6 +186,33 @@ fn a_client_hears_that_its_command_is_being_validated() {
 }
 
 #[test]
+fn a_client_hears_that_its_command_is_waiting_for_an_evaluation() {
+    let mut cluster = Cluster::unstarted(1, 1, |_, _| {});
+    cluster.evaluators.insert(1);
+    cluster.start(1);
+    cluster.wait_for_leader();
+    let ((mut writer, _), mut reader) = (cluster.writer(1, 0, "shop"), cluster.reader(1));
+    cluster.call(&writer, [propose(1, "x")]);
+    cluster.advance(100);
+    cluster.stalled_machine = Some((1, Vec::new()));
+    cluster.propose_one(1, b"slow");
+    cluster.settle();
+    cluster.call(&writer, [propose(2, "x")]);
+
+    // The reader is not told to stay, because another member could serve it.
+    let probe = Request::Query { consistency: Consistency::Linearizable, wait_ms: 0, timeout_ms: 0, request: None };
+    for client in [&writer, &reader] {
+        let mut effects = cluster.call_while_busy(client, [(9, probe.clone())]);
+        effects.retain(|effect| !matches!(effect, Effect::Execute { .. }));
+        cluster.catch_up(effects);
+    }
+    assert_eq!((busy_notices(&mut cluster, &mut writer) > 0, busy_notices(&mut cluster, &mut reader)), (true, 0));
+
+    cluster.advance(3_000);
+    assert_eq!((busy_notices(&mut cluster, &mut writer), busy_notices(&mut cluster, &mut reader)), (3, 0));
+}
+
+#[test]
 fn a_member_without_a_leader_does_not_ask_its_client_to_stay() {
     let mut cluster = Cluster::new(3);
     let mut client = cluster.reader(0);
