@@ -47,7 +47,7 @@ PACKAGES = [
 
 
 def compress(file: Path) -> None:
-    file.with_name(f"{file.name}.gz").write_bytes(gzip.compress(file.read_bytes(), mtime=0))
+    file.with_name(f"{file.name}.gz").write_bytes(gzip.compress(file.read_bytes(), 9, mtime=0))
     file.unlink()
 
 
