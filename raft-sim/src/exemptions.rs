@@ -136,6 +136,8 @@ exemptions! {
     DeletedUnawares: "operating/membership.md",
         "A new member that has not received anything yet knows only its join contacts. If none of them is still a \
          member, it waits until you stop it.";
+    /// A server that knows of a deletion does not join the group if it is recovered from a member that missed it.
+    TombstoneStays: "operating/membership.md", "never starts a group with that ID again";
     /// An empty server does not learn of a deletion while another server still runs the group from before a recovery.
     DeletionDisputed: "operating/membership.md",
         "accepts a deletion only after all of its initial members or join contacts have confirmed that they do not \

@@ -491,6 +491,7 @@ pub(crate) fn are_all_placed(world: &World, group: usize, configuration: &Config
         if is_expected
             && !configuration.is_voter(id)
             && !world.exemptions.grant(Exemption::OtherLineage, is_foreign(server))
+            && !world.exemptions.grant(Exemption::TombstoneStays, world.servers[server].deleted.contains(&group))
             && !world.exemptions.grant(Exemption::DivergedReplica, world.has_diverged(server, group))
             && !world.exemptions.grant(
                 Exemption::TooFewFullServers,

@@ -141,6 +141,12 @@ impl DigestCost {
 
     /// Handles the timing of a digest that this server has computed.
     pub(super) fn timed(&mut self, cx: &mut Context<'_>, timing: Option<DigestTiming>) {
+        // A diverged replica computes no digest, which says nothing about the group. The leader asks again.
+        if cx.is_suspended() {
+            self.timing_for = None;
+            return;
+        }
+
         self.record(cx.now, timing);
         if let Some(leader) = self.timing_for.take() {
             self.respond(cx, leader);

@@ -312,7 +312,7 @@ impl Digests {
     }
 
     /// Schedules an automatic check if one is needed.
-    fn schedule(&mut self, cx: &Context<'_>) {
+    pub(super) fn schedule(&mut self, cx: &Context<'_>) {
         let interval = cx.settings.consistency_check_interval;
         let is_wanted = !self.wanted_by.is_empty();
         let has_changed = is_wanted || self.unchecked_through.is_none_or(|through| self.last_command > through);

@@ -278,7 +278,13 @@ impl Group {
         if !self.forwarding.is_idle() {
             self.forwarding.advance(cx);
         }
+
+        // Checks are held back until an accepted state is in a snapshot.
+        let was_accepting = cx.common.machine.accepted_at.is_some();
         self.snapshots.tick(cx);
+        if was_accepting {
+            self.digests.schedule(cx);
+        }
 
         if cx.now >= self.warn_at {
             self.warn_at = Time::NEVER;

@@ -1,8 +1,8 @@
 //! Tests for the consistency checks that run without being configured.
 
 use super::*;
-use crate::apply::DigestKind;
-use crate::types::{AutomaticChecks, CheckResult};
+use crate::apply::{DigestKind, Report};
+use crate::types::{AutomaticChecks, CheckResult, OnDivergence};
 
 impl Cluster {
     /// Creates a group with default settings whose digests take `digest_ms`.
@@ -49,6 +49,28 @@ fn a_cheap_digest_is_checked_by_default_and_an_idle_group_writes_nothing() {
     cluster.digests.insert(different, Some(8));
     cluster.write_for(2);
     assert!(cluster.status(different).divergence.is_some());
+}
+
+#[test]
+fn a_diverged_replica_does_not_conclude_that_there_is_no_digest() {
+    let mut cluster = Cluster::with_digest_time(3, 0);
+    let (_, different, _) = cluster.roles();
+    cluster.settings.get_mut(&different).unwrap().on_divergence = OnDivergence::Resync;
+    cluster.kill(different);
+    cluster.start(different);
+    cluster.write_for(3);
+
+    cluster.digests.insert(different, Some(8));
+    cluster.stalled_machine = Some((different, Vec::new()));
+    cluster.write_for(2);
+    cluster.cut_off(different);
+    cluster.resume_machine();
+    assert!(cluster.status(different).divergence.is_some());
+
+    // This is how its executor answers a request to time a digest.
+    cluster.handle(different, Event::Report { group: GROUP, report: Report::DigestTimed(None) });
+    cluster.settle();
+    assert_eq!(cluster.status(different).automatic_checks, Some(AutomaticChecks::On));
 }
 
 #[test]

@@ -644,6 +644,22 @@ fn only_an_explicit_override_accepts_a_different_replayed_state() {
 }
 
 #[test]
+fn an_accepted_state_is_checked_even_if_the_group_is_idle() {
+    let mut cluster = Cluster::checked_group(1);
+    cluster.kill(1);
+    recover_server_1(&mut cluster, true);
+    cluster.settings.get_mut(&1).unwrap().many_groups = 1; // Lets the group quiesce.
+    cluster.slow_sync = Some((1, Vec::new()));
+    cluster.deploy(1, EDITED);
+    cluster.assert_applies(1, b"command", 5_000);
+    let command = cluster.status(1).last_index;
+
+    cluster.complete_slow_work();
+    cluster.advance(CHECK_MS);
+    assert!(cluster.status(1).consistency_check.is_some_and(|check| check.index > command));
+}
+
+#[test]
 fn new_members_never_replay_the_log_before_an_accepted_state() {
     let mut cluster = Cluster::checked_group(3);
     for id in 1..=3 {
