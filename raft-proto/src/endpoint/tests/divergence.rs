@@ -649,13 +649,15 @@ fn an_accepted_state_is_checked_even_if_the_group_is_idle() {
     cluster.kill(1);
     recover_server_1(&mut cluster, true);
     cluster.settings.get_mut(&1).unwrap().many_groups = 1; // Lets the group quiesce.
-    cluster.slow_sync = Some((1, Vec::new()));
+    cluster.snapshot_not_ready = Some(0);
     cluster.deploy(1, EDITED);
-    cluster.assert_applies(1, b"command", 5_000);
+    cluster.assert_applies(1, b"command", 100);
     let command = cluster.status(1).last_index;
-
-    cluster.complete_slow_work();
     cluster.advance(CHECK_MS);
+    assert_eq!(cluster.status(1).last_index, command, "no check begins before the snapshot");
+
+    cluster.snapshot_not_ready = None;
+    cluster.advance(2 * CHECK_MS);
     assert!(cluster.status(1).consistency_check.is_some_and(|check| check.index > command));
 }
 
