@@ -516,8 +516,10 @@ fn check_step(
     is_requested: impl Fn(ServerId) -> bool,
     is_silent: impl Fn(ServerId) -> bool,
 ) -> Result<(), &'static str> {
-    let members = || before.members.iter().chain(&after.members);
-    let is_automatic = |name| !members().any(|member| member.name == name && is_requested(member.id));
+    // The operator removes a vacancy by its ID, like a member.
+    let members = || before.members.iter().chain(&after.members).map(|member| (member.name, member.id));
+    let places = || members().chain(before.vacancies.iter().map(|vacancy| (vacancy.name, vacancy.id)));
+    let is_automatic = |name| !places().any(|(of, id)| of == name && is_requested(id));
     let voters = |configuration: &Configuration| {
         let voters = configuration.members.iter().filter(|member| member.role == MemberRole::Voter);
         let mut names = Vec::from_iter(voters.map(|member| member.name));
