@@ -224,7 +224,7 @@ def rejoin(deployment: Deployment) -> list[str]:
 def lone_server(deployment: Deployment, groups: list[str]) -> dict[str, Any]:
     """Run server a after a restore or a rewind, and return what is left of these groups."""
     id = inspect(deployment, deployment.folder / "a")["server"]
-    options = {group: deployment.plan.groups[group] for group in groups}
+    options = {group: {**deployment.plan.groups[group], "is_recovered": True} for group in groups}
     plan = dataclasses.replace(deployment.plan, ids={**deployment.plan.ids, "a": id}, groups=options)
     lone = Deployment(deployment.cluster, deployment.build, deployment.folder, plan)
     lone.administrator = deployment.administrator

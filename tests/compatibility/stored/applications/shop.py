@@ -11,7 +11,7 @@ from uuid import UUID
 
 import msgspec
 import raft_engine
-from cluster import SECONDS
+from cluster import SECONDS, until
 from raft_engine import Counter, Dict, Election, List, Lock, PriorityQueue, Queue, Rejected, Set, command
 
 from ..text import describe
@@ -202,6 +202,15 @@ class Application:
 
     def start(self, group: int, options: dict[str, Any]) -> None:
         self.shop = raft_engine.open(self.kind, self.config).__enter__()
+        if "is_recovered" in options:
+            self.wait_for_old_locks_to_end()
+
+    def wait_for_old_locks_to_end(self) -> None:
+        """A group that evaluates ends the locks of its earlier lineage with a command of its own."""
+        shop = self.shop
+        shop.read_barrier(SECONDS)
+        if getattr(shop.node.status(), "evaluates", False):
+            until(lambda: {shop.nightly.holder, shop.unused.holder, shop.boss.leader} == {None}, "the locks to end")
 
     def write(self, label: str) -> None:
         self.shop.fill(label, sample(len(label)))
