@@ -12,7 +12,9 @@ pub(crate) struct Omissions(BTreeMap<GroupId, Mark>);
 impl Omissions {
     pub(crate) fn new(groups: &[RecoveredGroup]) -> Self {
         let marks = groups.iter().filter_map(|group| Some((group.group, group.mark()?)));
-        Self(marks.filter(|(_, mark)| matches!(mark, Mark::Omitted | Mark::ReportedOmitted)).collect())
+        let mut omitted = BTreeMap::new();
+        omitted.extend(marks.filter(|(_, mark)| matches!(mark, Mark::Omitted | Mark::ReportedOmitted)));
+        Self(omitted)
     }
 
     pub(crate) fn contains(&self, id: GroupId) -> bool {

@@ -121,8 +121,8 @@ impl Check {
     /// Compares all responses. `is_quorum` returns whether the servers that satisfy a predicate form a majority.
     fn compare(&self, is_quorum: impl Fn(&dyn Fn(ServerId) -> bool) -> bool) -> ConsistencyCheck {
         let given = |id: ServerId| self.digest_of(id);
-        let different: BTreeSet<_> = self.replicas.keys().filter_map(|&id| given(id)).collect();
-        let majority = different.into_iter().find(|digest| is_quorum(&|id| given(id) == Some(*digest)));
+        let mut digests = self.replicas.keys().filter_map(|&id| given(id));
+        let majority = digests.find(|digest| is_quorum(&|id| given(id) == Some(*digest)));
 
         // The voters may have changed since an earlier conclusion, which stands.
         let established = self.conclusion.as_ref().and_then(|conclusion| conclusion.majority);

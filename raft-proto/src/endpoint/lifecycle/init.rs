@@ -39,7 +39,9 @@ impl Endpoint {
             }
             other => other.initial_addresses(),
         });
-        let initial_members = BTreeSet::from_iter(addresses).into_iter().take(MAX_ADDRESSES).map(String::from);
+        let mut distinct = BTreeSet::new();
+        distinct.extend(addresses);
+        let initial_members = distinct.into_iter().take(MAX_ADDRESSES).map(String::from);
         OperatorAnswer::Creation { is_member, initial_members: initial_members.collect() }
     }
 
