@@ -1,9 +1,10 @@
 //! Tests that `simulate` passes a correct state machine and detects each kind of bug.
 
 #![allow(missing_docs)]
-#![allow(clippy::disallowed_types, reason = "these tests deliberately depend on clocks and hash table order")]
+#![allow(clippy::disallowed_types, reason = "these tests deliberately depend on clocks")]
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{Cursor, Read};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -39,6 +40,9 @@ enum Mistake {
 /// The time on an imaginary machine that needs 10 ms for each replica. The second changes during the first replay.
 static SLOW_CLOCK_MS: AtomicU64 = AtomicU64::new(960);
 
+/// The seed of the next hash table. A real table takes a random seed, which would make the test's outcome random.
+static HASH_SEED: AtomicU64 = AtomicU64::new(0);
+
 /// A small map of counters that also tracks the total number of writes.
 #[derive(Clone)]
 struct Shelf {
@@ -71,7 +75,10 @@ impl Shelf {
                 self.values.remove(&key).into_iter().collect()
             }
             b'l' if self.mistake == Mistake::HashOrder => {
-                self.values.iter().collect::<HashMap<_, _>>().into_keys().copied().collect()
+                let seed = HASH_SEED.fetch_add(1, Ordering::Relaxed);
+                let mut keys: Vec<_> = self.values.keys().copied().collect();
+                keys.sort_by_key(|&key| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, key)));
+                keys
             }
             b'l' => self.values.keys().copied().collect(),
             _ => match self.mistake {
