@@ -215,6 +215,7 @@ impl Peers {
     pub(crate) fn forget_lineage(&mut self, connection: ConnectionId, group: GroupId) {
         if let Some(stream) = self.streams.get_mut(&connection) {
             stream.lineages.remove(&group);
+            stream.versions.remove(&group);
             stream.statements.forget(group);
         }
     }

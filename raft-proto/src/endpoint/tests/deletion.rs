@@ -1,6 +1,7 @@
 //! Tests for stopping a group on one server and deleting it on all servers.
 
 use super::*;
+use crate::types::Format;
 
 impl Cluster {
     fn succeeds(&mut self, id: u64, request: Request, outcome: Outcome) {
@@ -157,6 +158,18 @@ fn a_deleted_group_cannot_be_started_again() {
     for mode in [StartMode::Restart, bootstrap(1..=3), bootstrap([2]), join] {
         assert!(cluster.restart(2, mode).is_some_and(|refusal| refusal.contains("deleted")));
     }
+}
+
+/// A connection holds a limited number of announcements, so those of deleted groups would crowd out new groups.
+#[test]
+fn a_connection_forgets_the_announcement_of_a_deleted_group() {
+    let mut cluster = Cluster::new(3);
+    let identity = cluster.endpoint(2).shared.server.identity;
+    let announced = |cluster: &mut Cluster| cluster.endpoint(1).shared.peers.first_format(GROUP, ServerId(2), identity);
+    assert!(announced(&mut cluster) > Format::FIRST);
+
+    cluster.delete(1);
+    assert_eq!(announced(&mut cluster), Format::FIRST);
 }
 
 #[test]
