@@ -20,8 +20,8 @@ fn terms(cluster: &Cluster) -> Vec<u64> {
 fn an_entry_of_64_mib_commits_without_an_election() {
     // Use a long election timeout, because the machine is busy with other tests.
     let raised = [("max_entry_bytes", "67108864"), ("queue_bytes", "68000000"), ("election_timeout_ms", "4000")];
-    // The log must hold several such entries. A follower that has to take a snapshot first drops the next entry, and the
-    // leader resends it only after the time that it allows for the transfer, which is almost a minute for this size.
+    // The log must hold several such entries. A follower that has to take a snapshot first drops the next entry, and
+    // the leader resends it only after the time that it allows for the transfer, which is almost a minute here.
     let mut cluster = Cluster::serving(3, &[&raised[..], &[("log_target_bytes", "1073741824")]].concat());
     let leader = cluster.leader().id;
     until("equal terms", || terms(&cluster).windows(2).all(|pair| pair[0] == pair[1]));
