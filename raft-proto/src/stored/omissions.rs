@@ -12,6 +12,7 @@ pub(crate) struct Omissions(BTreeMap<GroupId, Mark>);
 impl Omissions {
     pub(crate) fn new(groups: &[RecoveredGroup]) -> Self {
         let marks = groups.iter().filter_map(|group| Some((group.group, group.mark()?)));
+        // `collect` would sort first, and each instance of the sort adds to the size of the WebAssembly build.
         let mut omitted = BTreeMap::new();
         omitted.extend(marks.filter(|(_, mark)| matches!(mark, Mark::Omitted | Mark::ReportedOmitted)));
         Self(omitted)

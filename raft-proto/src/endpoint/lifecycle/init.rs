@@ -39,6 +39,7 @@ impl Endpoint {
             }
             other => other.initial_addresses(),
         });
+        // `collect` would sort first, and each instance of the sort adds to the size of the WebAssembly build.
         let mut distinct = BTreeSet::new();
         distinct.extend(addresses);
         let initial_members = distinct.into_iter().take(MAX_ADDRESSES).map(String::from);
