@@ -566,8 +566,8 @@ impl Group {
     /// is closed.
     ///
     /// The role, the leader and the indexes reflect the end of the event loop's last iteration, plus anything applied
-    /// since then. Under load, the other fields can be one heartbeat interval old. By the time you receive an event, or
-    /// a membership change or leadership transfer completes, the status already shows the change.
+    /// since then. Under load, the other fields can be five heartbeat intervals old. By the time you receive an event,
+    /// or a membership change or leadership transfer completes, the status already shows the change.
     pub fn status(&self) -> Option<GroupStatus> {
         self.cell.status_at(self.shared.clock.now())
     }

@@ -310,7 +310,7 @@ impl Server {
         self.shared().signal.descriptor()
     }
 
-    /// Returns the server's status, whose counters can be one heartbeat interval old. Never blocks.
+    /// Returns the server's status, whose counters can be five heartbeat intervals old. Never blocks.
     pub fn status(&self) -> ServerStatus {
         self.shared().server_status()
     }

@@ -386,6 +386,7 @@ impl<'a> ApplyBatch<'a> {
     ///
     /// # Panics
     /// Panics if `position` is not less than [`ApplyBatch::len`].
+    #[inline(always)]
     pub fn command(&self, position: usize) -> Command<'a> {
         assert!(position < self.range.len(), "{}", self.no_command(position));
         self.batch.command(self.range.start + position)

@@ -106,11 +106,16 @@ struct Names<'a>(BTreeMap<&'a str, CString>);
 impl<'a> Names<'a> {
     #[inline]
     fn of(&mut self, client: Option<&'a str>) -> *const c_char {
-        client.map_or(ptr::null(), |name| self.0.entry(name).or_insert_with(|| c_text(name)).as_ptr())
+        client.map_or(ptr::null(), |name| self.intern(name))
+    }
+
+    #[inline(never)]
+    fn intern(&mut self, name: &'a str) -> *const c_char {
+        self.0.entry(name).or_insert_with(|| c_text(name)).as_ptr()
     }
 
     /// Converts a command. The result points into the command's batch, and to these names.
-    #[inline]
+    #[inline(always)]
     fn convert(&mut self, command: Command<'a>) -> raft_command {
         raft_command {
             revision: command.revision,
@@ -191,7 +196,7 @@ impl StateMachine for HostMachine {
 
         let (count, mut names) = (batch.len(), Names::default());
         self.commands.clear();
-        self.commands.extend(batch.commands().map(|command| names.convert(command)));
+        self.commands.extend((0..count).map(|position| names.convert(batch.command(position))));
         batch.proposed_here().for_each(|(position, tag)| {
             let command = &mut self.commands[position];
             (command.tag, command.flags) = (tag, RAFT_COMMAND_PROPOSED_HERE);

@@ -60,7 +60,7 @@ impl Batch {
     ///
     /// # Panics
     /// If `at` is not less than [`Batch::len`].
-    #[inline]
+    #[inline(always)]
     pub fn command(&self, at: usize) -> Command<'_> {
         self.admitted.command(at)
     }
@@ -226,7 +226,7 @@ impl EntryOutcomes<'_> {
     }
 
     /// Returns the completion for the request at `position` in the entry. `tag` is the request's tag.
-    #[inline]
+    #[inline(always)]
     pub fn of(&self, position: usize, tag: u64) -> Completion {
         let revision = self.revision + position as u64;
         if revision > self.through {
@@ -249,6 +249,7 @@ fn outcome_of(end: CommandOutcome) -> Outcome {
 }
 
 /// Builds the completion for a committed request whose outcome does not come from `apply`.
+#[inline(never)]
 fn without_state_machine(decision: Decision) -> Completion {
     let applied = |outcome, revision, term, result| Completion { term, result, ..Completion::new(outcome, revision) };
     match decision {

@@ -13,6 +13,9 @@ use crate::types::CommandOutcome;
 /// If the buffer grows beyond this size, small results are copied out of it and its memory is released.
 const SHARED_BYTES: usize = 4 << 20;
 
+/// The space that is reserved for each result, which saves growing the buffer if the results are small.
+const EXPECTED_RESULT_BYTES: usize = 8;
+
 /// A command's outcome and the location of its result in the buffer. The range is empty if there is no result.
 #[derive(Clone, Copy, Debug, Default)]
 struct ResultSlot {
@@ -55,6 +58,9 @@ impl Results {
         self.places.clear();
         self.places.resize(commands, ResultSlot::default());
         self.needed_bytes = needed_bytes;
+        if needed_bytes.is_some() {
+            self.bytes.reserve(commands * EXPECTED_RESULT_BYTES);
+        }
     }
 
     /// Discards all results. Large results are rare, so excess capacity is released.

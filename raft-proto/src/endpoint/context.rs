@@ -475,7 +475,10 @@ impl Context<'_> {
 
     /// Completes requests with `outcome`, except for those that will be retried.
     pub(super) fn complete(&mut self, request_ids: impl IntoIterator<Item = RequestId>, outcome: Outcome) {
-        let request_ids = request_ids.into_iter().collect();
+        let request_ids: Vec<_> = request_ids.into_iter().collect();
+        if request_ids.is_empty() {
+            return;
+        }
         let ended = self.common.requests.failed(self.now, self.settings, request_ids, outcome);
         for (request_ids, outcome) in ended {
             self.end(request_ids, outcome);

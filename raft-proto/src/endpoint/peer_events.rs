@@ -569,7 +569,7 @@ impl Endpoint {
             }
         }
 
-        self.groups.update_timer(id);
+        self.groups.update_raft_timer(id);
         if is_acknowledgement {
             self.groups.note_acknowledgment(id);
         }

@@ -7,6 +7,10 @@
 use super::Raft;
 use crate::types::{Entry, Index};
 
+/// The inverse of the share of the cache that may be filled with entries which neither the state machine nor a peer
+/// needs. They only help a future leader. Freeing them early lets new entries reuse memory that is in the CPU cache.
+const NEEDLESS_SHARE: usize = 8;
+
 impl Raft {
     /// Returns the next committed entries to apply, up to roughly `max_bytes`. Entries that are not yet durable on this
     /// server are held back. The result is always empty on a witness.
@@ -38,10 +42,14 @@ impl Raft {
 
     /// Records that every entry up to and including `index` has been delivered to the state machine.
     pub fn delivered(&mut self, index: Index) {
+        let peers = self.leadership().into_iter().flat_map(|leader| leader.peers.values());
+        let needless = peers.map(|peer| peer.matched).fold(index, Index::min);
+
         let replica = &mut self.replica;
         let through = replica.commit.min(replica.durability.durable());
         assert!(index <= through, "only entries that are committed and on this server's disk are applied");
         replica.delivered = replica.delivered.max(index);
+        replica.log.evict(needless, replica.options.cache_bytes / NEEDLESS_SHARE);
         replica.evict();
     }
 

@@ -143,7 +143,9 @@ impl Group {
     fn propose(&mut self, cx: &mut Context<'_>, mut entries: Vec<(RequestId, NewEntry)>) {
         let max_bytes = cx.settings.max_entry_bytes;
         let too_large: Vec<_> = entries.extract_if(.., |(_, entry)| entry.has_longer_command(max_bytes)).collect();
-        cx.refuse(too_large.into_iter().map(|(request_id, _)| request_id), NotApplied::TooLarge);
+        if !too_large.is_empty() {
+            cx.refuse(too_large.into_iter().map(|(request_id, _)| request_id), NotApplied::TooLarge);
+        }
 
         self.observe_backlog(cx);
         let too_late = cx.common.requests.admit(cx.now, &mut entries);

@@ -14,6 +14,10 @@ use crate::endpoint::context::Context;
 use crate::raft::Raft;
 use crate::types::{Index, Time};
 
+/// On a server with many groups, a steady follower takes a full pass only once in this many heartbeat intervals. A
+/// leader takes one for every heartbeat.
+const HEARTBEATS_PER_FULL_PASS: u32 = 5;
+
 /// Whether a group may take the short pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Steadiness {
@@ -94,6 +98,9 @@ impl Group {
         let now = cx.now;
         if self.notified.leader == Some(cx.me()) {
             cx.replicate(|raft| raft.flush(now));
+        } else {
+            let applied = cx.common.machine.applied.index;
+            cx.common.run(|raft| raft.health_mut().applied = applied);
         }
         self.execute_effects(cx);
         cx.note_commit();
@@ -111,7 +118,9 @@ impl Group {
         self.health.finish(cx);
 
         if self.steadiness == Steadiness::Steady {
-            self.steadiness = Steadiness::SteadyUntil(cx.now + cx.settings.heartbeat_interval);
+            let is_crowded_follower = cx.peers.has_heartbeats() && self.notified.leader != Some(cx.me());
+            let heartbeats = if is_crowded_follower { HEARTBEATS_PER_FULL_PASS } else { 1 };
+            self.steadiness = Steadiness::SteadyUntil(cx.now + cx.settings.heartbeat_interval * heartbeats);
         }
         let of_raft = cx.common.raft().map_or(Time::NEVER, Raft::deadline);
         let of_components = self.health.deadline().min(self.steadiness.deadline());

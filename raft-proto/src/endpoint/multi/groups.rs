@@ -26,7 +26,7 @@ pub(crate) enum Pass {
 /// What may have changed in a group's status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// The log has advanced. [`Change::Status`] follows within a heartbeat interval.
+    /// The log has advanced. [`Change::Status`] follows with the group's next full pass.
     Progress(LogProgress),
     /// Anything.
     Status,
@@ -261,7 +261,7 @@ impl Groups {
     }
 
     /// Returns the context of a group that is untouched in this iteration, for a modification that only moves its
-    /// deadline. The caller must then call [`Groups::update_timer`].
+    /// Raft deadline. The caller must then call [`Groups::update_raft_timer`].
     pub(crate) fn enter_quietly<'a>(
         &'a mut self,
         shared: &'a mut Shared,
@@ -398,8 +398,16 @@ impl Groups {
         }
     }
 
+    /// Like [`Groups::update_timer`], if nothing but the Raft instance has changed. It usually avoids loading the other
+    /// components into the CPU cache.
+    pub(crate) fn update_raft_timer(&mut self, id: GroupId) {
+        if self.get(id).is_some_and(|slot| slot.common.raft().is_none_or(|raft| raft.deadline() < slot.timer)) {
+            self.update_timer(id);
+        }
+    }
+
     /// Reschedules a group's timer if its deadline has moved earlier.
-    pub(crate) fn update_timer(&mut self, id: GroupId) {
+    fn update_timer(&mut self, id: GroupId) {
         let Some(slot) = self.slots.get_mut(&id) else { return };
         slot.advance_timer(&mut self.timers, slot.deadline());
     }

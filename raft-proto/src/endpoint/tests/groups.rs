@@ -299,14 +299,31 @@ fn all_groups_share_one_memory_budget() {
 
     for group in cluster.group_ids() {
         for _ in 0..8 {
-            cluster.propose_in(group, 1, &[&[7; 30_000]]);
+            cluster.propose_in(group, 1, &[&[7; 5_000]]);
             cluster.settle();
         }
         let all: usize = cluster.group_ids().into_iter().map(|group| cached(&cluster, group)).sum();
         assert!(all <= BUDGET_BYTES, "{all} bytes");
-        assert!(cached(&cluster, group) >= 8 * 30_000, "the busy group keeps its entries");
+        assert!(cached(&cluster, group) >= 8 * 5_000, "the busy group keeps its entries");
     }
-    assert!(cached(&cluster, GROUP) < 30_000, "the first group's entries were evicted");
+    assert!(cached(&cluster, GROUP) < 5_000, "the first group's entries were evicted");
+}
+
+#[test]
+fn only_entries_that_someone_needs_may_fill_the_whole_cache() {
+    const BUDGET_BYTES: usize = 400_000;
+    let mut cluster = Cluster::with_settings(3, |_, settings| settings.cache_bytes = BUDGET_BYTES);
+    let leader = cluster.wait_for_leader();
+    let cached_after_commands = |cluster: &mut Cluster| {
+        for _ in 0..20 {
+            cluster.propose_and_settle(leader, &[7; 10_000]).unwrap();
+        }
+        cluster.observed(leader).cached_bytes
+    };
+    assert!(cached_after_commands(&mut cluster) <= BUDGET_BYTES / 8);
+
+    cluster.kill(leader % 3 + 1);
+    assert!(cached_after_commands(&mut cluster) >= 20 * 10_000, "the leader keeps what the follower has missed");
 }
 
 #[test]

@@ -36,6 +36,24 @@ fn a_command_changes_only_the_indexes_until_the_next_full_pass() {
 }
 
 #[test]
+fn a_busy_follower_among_many_groups_takes_fewer_full_passes() {
+    let mut cluster = Cluster::with_groups(3, 16, |_, _| ());
+    cluster.advance(5_000);
+    let leader = cluster.wait_for_leader();
+    let follower = leader % 3 + 1;
+
+    let mut full_passes = 0;
+    for _ in 0..100 {
+        cluster.propose_and_settle(leader, b"command").unwrap();
+        cluster.advance(20);
+        let mut changed = Vec::new();
+        cluster.endpoint(follower).take_changed(&mut changed);
+        full_passes += usize::from(changed.contains(&(GROUP, Change::Status)));
+    }
+    assert!((3..10).contains(&full_passes), "{full_passes} full passes in 20 heartbeat intervals");
+}
+
+#[test]
 fn local_reads_end_with_the_group() {
     let (mut cluster, leader) = busy_group();
     assert_eq!(cluster.endpoint(leader).local_reads(GROUP), LocalReads::Applied);
