@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::arguments::{Backup, Restore, Target};
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 use crate::recover::{PAUSED_TIMERS, ahead_of_clock};
-use crate::survey::credentials;
+use crate::survey::{Scope, Survey, credentials};
 
 /// The default time that a member may go without progress.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -224,7 +224,32 @@ pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure>
     output.show(&json!({ "backups": all }), &texts).map(|()| exit)
 }
 
+/// Fails if one of `groups`, or any group if none is selected, has a leader at `--address`. The restored server would
+/// stop that group, and take over without the commands since the backup.
+fn check_that_cluster_is_down(target: &Target, groups: &[u64]) -> Result<(), Failure> {
+    // A restore needs neither addresses nor credentials.
+    let Ok(survey) = Survey::take(target, Scope::Reachable) else { return Ok(()) };
+    for (server, answer) in survey.answers() {
+        let mut selected = answer.groups.iter().filter(|it| groups.is_empty() || groups.contains(&it.id.0));
+        if let Some(group) = selected.find(|group| group.leader.is_some()) {
+            return Err(Failure::new(format_args!(
+                "nothing was restored, because cluster {} is running: {} reports that group {} has a leader. A restore \
+                 would discard everything since the backup.\n  What to do:\n    \
+                 - To replace a lost server, you do not need a backup. Follow `raftctl status`.\n    \
+                 - To rehearse a restore, pass another name to --cluster.\n    \
+                 - To return the whole cluster to the backup, stop all of its servers first.",
+                survey.cluster,
+                server.name(),
+                group.id,
+            )));
+        }
+    }
+    Ok(())
+}
+
 pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> Result<Exit, Failure> {
+    check_that_cluster_is_down(target, &arguments.groups)?;
+
     let Restore { file, directory, id, name, member_address, metadata, revision_floor, holders_gone, .. } = arguments;
     let mut options = RestoreOptions::default();
     (options.id, options.name, options.address, options.cluster) =

@@ -34,6 +34,26 @@ fn run(words: &str) -> RunResult {
 }
 
 #[test]
+fn a_backup_is_not_restored_over_a_running_cluster() {
+    let mut cluster = Cluster::new();
+    cluster.make_leader(2);
+    let file = cluster.back_up(2);
+    cluster.stop(1);
+    fs::remove_dir_all(cluster.directory(1)).unwrap();
+
+    let restore = format!("restore {file} {} --id 1", cluster.directory(1));
+    cluster.ask(3, &restore).says(1, &["nothing was restored", "you do not need a backup"]);
+    assert!(!fs::exists(cluster.directory(1)).unwrap());
+
+    let drill = format!("restore {file} {} --id 1 --cluster drill --member-address 127.0.0.1:1", cluster.file("drill"));
+    cluster.ask(3, &drill).says(0, &["in cluster drill"]);
+
+    cluster.stop(2);
+    cluster.stop(3);
+    cluster.ask(3, &restore).says(0, &["Stop all old servers"]);
+}
+
+#[test]
 fn follower_backup_contains_all_acknowledged_commands_and_empty_servers_join_after_restore() {
     let mut cluster = Cluster::new();
     cluster.make_leader(1);
