@@ -53,7 +53,7 @@ impl ClientConfig {
     ///   [`issue_credentials`](crate::issue_credentials).
     /// - `tls_ca`, `tls_certificate`, `tls_key`, `tls_identity`: your own certificates, as an alternative to
     ///   `credentials_file`. See [`Config::set`](crate::Config::set).
-    /// - `plaintext`: for a client without credentials, `anywhere` also allows connections to other machines.
+    /// - `plaintext`: for a client without credentials, `anywhere` also allows other machines and other users' servers.
     /// - `name`: for a client without credentials, the unauthenticated name that the state machine sees. Defaults to
     ///   `anonymous`.
     /// - `group`: overrides [`ClientConfig::group`].

@@ -110,8 +110,8 @@ pub struct Config {
     /// be `threaded`, which then is also the default in Python.
     pub callback_threads: usize,
     /// Where unencrypted peer connections are allowed. Without a secret or certificates, `loopback` allows connections
-    /// only within this machine, and `anywhere` also allows connections to other machines. With a secret or
-    /// certificates, `migrate` also allows connections to servers that do not have credentials yet.
+    /// only within this machine, from the server's own user and root. `anywhere` also allows other users and other
+    /// machines. With a secret or certificates, `migrate` also allows servers that do not have credentials yet.
     pub plaintext: Plaintext,
     /// Limits and timeouts.
     pub settings: Settings,
@@ -128,8 +128,8 @@ pub struct Config {
     pub client_listen: Option<String>,
     /// The equivalent of `sources` for the client port.
     pub(crate) client_sources: Sources,
-    /// Where unencrypted client connections are allowed if the client port has no credentials: only within this
-    /// machine (`loopback`), or also from other machines (`anywhere`).
+    /// Where unencrypted client connections are allowed if the client port has no credentials: only from the server's
+    /// own user and root on this machine (`loopback`), or also from other users and other machines (`anywhere`).
     pub(crate) client_plaintext: Plaintext,
 }
 

@@ -79,7 +79,7 @@ impl From<io::Error> for Failure {
 /// remaining time, because one that accepts the connection may still not respond.
 fn open<T>(
     addresses: Vec<SocketAddr>,
-    allows: impl Fn(&SocketAddr) -> bool,
+    check: impl Fn(SocketAddr) -> Result<(), String>,
     deadline: Deadline,
     greet: impl Fn(TcpStream, Deadline) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
@@ -88,12 +88,8 @@ fn open<T>(
     let mut server_failure = None;
 
     for (untried, address) in (1..=addresses.len() as u32).rev().zip(addresses) {
-        if !allows(&address) {
-            failure = Failure::Broken(format!(
-                "{address} is not a loopback address, so traffic would cross the network unencrypted. Set secret_file \
-                 or secret, or tls_ca, tls_certificate and tls_key. Set plaintext=anywhere only if no other machine \
-                 can reach that network"
-            ));
+        if let Err(reason) = check(address) {
+            failure = Failure::Broken(reason);
             continue;
         }
 
@@ -145,8 +141,16 @@ impl Line {
         deadline: Deadline,
         greet: impl Fn(Self, Deadline) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let allows = |address: &SocketAddr| credentials.is_some() || plaintext.allows(address);
-        open(resolve(address, deadline)?, allows, deadline, |stream, until| {
+        let check = |address| match credentials {
+            Some(_) => Ok(()),
+            None if plaintext.allows(&address) => plaintext.check_listener(address),
+            None => Err(format!(
+                "{address} is not a loopback address, so traffic would cross the network unencrypted. Set secret_file \
+                 or secret, or tls_ca, tls_certificate and tls_key. Set plaintext=anywhere only if no other machine \
+                 can reach that network"
+            )),
+        };
+        open(resolve(address, deadline)?, check, deadline, |stream, until| {
             let session = credentials.map(tls::Session::dial).transpose().map_err(Failure::Broken)?;
             greet(Self::new(stream, session)?, until)
         })
@@ -257,7 +261,7 @@ mod tests {
         rustix::net::listen(&silent, 0).unwrap();
         let _first = TcpStream::connect(addresses[0]).unwrap();
         let stream =
-            open(addresses.to_vec(), |_| true, Deadline::after(Duration::from_secs(2)), |stream, _| Ok(stream));
+            open(addresses.to_vec(), |_| Ok(()), Deadline::after(Duration::from_secs(2)), |stream, _| Ok(stream));
         assert_eq!(stream.expect("the second address should accept the connection").peer_addr().unwrap(), addresses[1]);
     }
 
@@ -272,10 +276,10 @@ mod tests {
                 Err(Failure::TimedOut)
             }
         };
-        assert_eq!(open(vec![suspended, serving], |_| true, Deadline::after(BOUND), greet).unwrap(), serving);
+        assert_eq!(open(vec![suspended, serving], |_| Ok(()), Deadline::after(BOUND), greet).unwrap(), serving);
 
         let refusing = SocketAddr::from(([127, 0, 0, 1], 1));
-        let failure = open(vec![suspended, refusing], |_| true, Deadline::after(BOUND), greet);
+        let failure = open(vec![suspended, refusing], |_| Ok(()), Deadline::after(BOUND), greet);
         assert!(matches!(failure, Err(Failure::TimedOut)), "{failure:?}");
     }
 

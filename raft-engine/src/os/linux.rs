@@ -11,6 +11,8 @@ use std::path::PathBuf;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fs::{AtFlags, FallocateFlags, OFlags, StatxFlags};
 
+pub(crate) use super::socket_owner::socket_owner;
+
 /// The open flag for direct I/O, if the system supports it.
 pub(crate) const DIRECT: Option<OFlags> = Some(OFlags::DIRECT);
 

@@ -9,6 +9,8 @@
 
 pub(crate) mod clock;
 pub(crate) mod forks;
+#[cfg(not(portable))]
+mod socket_owner;
 pub(crate) mod sockets;
 pub(crate) mod sync;
 pub(crate) mod sys;

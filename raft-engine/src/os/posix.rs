@@ -5,6 +5,7 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
@@ -104,4 +105,8 @@ pub(super) fn discard_pending(signal: libc::c_int) {
         // SAFETY: the call reads the set, and writes the number.
         unsafe { libc::sigwait(&super::sys::set_of(signal), &mut 0) };
     }
+}
+
+pub(crate) fn socket_owner(_local: SocketAddr, _remote: Option<SocketAddr>) -> io::Result<Option<u32>> {
+    Ok(None)
 }

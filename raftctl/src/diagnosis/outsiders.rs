@@ -57,7 +57,9 @@ pub(super) fn unidentified(survey: &Survey, address: &str, Absence { cause, mess
             let (guess, step) = if survey.has_credentials {
                 ("does not use a secret", "If the cluster has no secret or certificates, do not pass any to raftctl.")
             } else {
-                ("requires a secret", "If the cluster has a secret or certificates, pass --secret-file or --tls-*.")
+                let step = "If the cluster has a secret or certificates, pass --secret-file or --tls-*. Otherwise, run \
+                            raftctl as the server's user.";
+                ("requires a secret", step)
             };
             finding(code, format!("{address} {what}: the server {guess}, or this is not a libraft peer port"))
                 .step(step)

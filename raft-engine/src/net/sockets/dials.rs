@@ -140,6 +140,12 @@ impl Sockets {
                 self.failure = Some((id, true, text.into()));
                 continue;
             }
+            if let Err(reason) = self.security.check_listener(address) {
+                let about = if is_named { About::Address(address.to_string()) } else { About::UnknownPeer };
+                self.warn_about(about, Topic::Plaintext, format_args!("cannot connect to {address}: {reason}"));
+                self.failure = Some((id, true, reason));
+                continue;
+            }
 
             if is_named {
                 self.known_sources.insert(address.ip());

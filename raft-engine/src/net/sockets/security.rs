@@ -15,7 +15,7 @@ use super::super::tls::{Credentials, Session, Validity};
 use super::connection::{Connection, Layer, State, Untried};
 use super::handshakes::HANDSHAKE_TIME;
 use super::{Sockets, is_refusal};
-use crate::net::plaintext::Plaintext;
+use crate::net::plaintext::{Admission, Plaintext};
 
 /// Maximum number of unknown peers read per iteration. Each can cost a millisecond if the server has an RSA key. Peers
 /// with an incomplete ClientHello do not count, because an iteration for each would cost more than the read itself.
@@ -37,6 +37,11 @@ impl Security {
     /// Whether connecting to this address is allowed.
     pub(super) fn allows(&self, address: &SocketAddr) -> bool {
         self.credentials.is_some() || self.plaintext.allows(address)
+    }
+
+    /// Explains why connecting to this address is not allowed, if another user listens there.
+    pub(super) fn check_listener(&self, address: SocketAddr) -> Result<(), String> {
+        if self.credentials.is_some() { Ok(()) } else { self.plaintext.check_listener(address) }
     }
 
     fn is_migrating(&self) -> bool {
@@ -76,7 +81,7 @@ impl Sockets {
     /// Admits an inbound connection, evicting other handshakes if necessary.
     pub(super) fn admit_unknown_peer(&mut self, mut connection: Connection, now: Time, events: &mut Vec<Event>) {
         let Some(credentials) = &self.security.credentials else {
-            if !self.is_full() {
+            if !self.is_full() && self.admits_user(&connection) {
                 let id = connection.id;
                 if self.insert(connection).is_ok() {
                     events.push(Event::Accepted { connection: id, authenticated: None });
@@ -92,6 +97,21 @@ impl Sockets {
         if self.make_room_for_handshake(now, connection.address.ip().into()) {
             let _ = self.insert(connection);
         }
+    }
+
+    /// Whether the user who has opened an unencrypted inbound connection has access.
+    fn admits_user(&mut self, connection: &Connection) -> bool {
+        let plaintext = self.security.plaintext;
+        let admission = connection.stream.local_addr().and_then(|local| plaintext.admit(local, connection.address));
+        if let Ok(Admission::OtherUser(user)) = admission {
+            let reason = format!(
+                "rejected a connection from user {user}: without credentials, only this server's own user and root can \
+                 connect to it. Configure credentials, or let in every user of the machine by setting `plaintext` or \
+                 `client_plaintext` to `anywhere`"
+            );
+            self.report_refusal(About::UnknownPeer, reason);
+        }
+        matches!(admission, Ok(Admission::Accepted))
     }
 
     /// Uses these credentials for future outbound connections, unless they are worse than the current ones.
