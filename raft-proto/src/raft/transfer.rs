@@ -181,6 +181,11 @@ impl Raft {
         self.replica.has_capacity = has_capacity;
     }
 
+    /// The latest value passed to [`Raft::note_capacity`].
+    pub fn has_capacity(&self) -> bool {
+        self.replica.has_capacity
+    }
+
     /// Reports whether this server's disk is stuck. If it is, a leader starts handing over leadership immediately.
     pub fn note_stuck_disk(&mut self, now: Time, is_stuck: bool) {
         self.replica.is_disk_stuck = is_stuck;

@@ -42,6 +42,7 @@ impl Group {
         let is_established = |raft: &Raft| {
             raft.leader().is_some()
                 && raft.term_at(raft.commit_index()) == Some(raft.hard_state().term)
+                && raft.has_capacity()
                 && raft.is_configuration_committed()
                 && raft.configuration().change.is_none()
                 && raft.configuration().member(raft.id()).is_some()
