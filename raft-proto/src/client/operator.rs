@@ -194,7 +194,7 @@ pub enum OperatorAnswer {
     /// One page of the groups in the data directory.
     Inventory(Inventory),
     /// Whether the server already belonged to a cluster, and the addresses of the initial members of the groups that
-    /// it is waiting for.
+    /// it is waiting for. A server that belongs to a cluster adds the contacts of the groups that it is joining.
     Creation { is_member: bool, initial_members: Vec<String> },
     /// One page of the decisions about client names, ordered by name.
     Revocations(Vec<Revocation>),

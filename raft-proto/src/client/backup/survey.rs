@@ -1,5 +1,5 @@
 //! Determines which groups exist and which clients are revoked, from the data directories of the given servers and of
-//! the members that they list.
+//! the members and contacts that they list.
 //!
 //! No server has a list of all groups, so the result is the union of what the responding servers have. A group with a
 //! committed entry is on a majority of its voters. The union is therefore trusted only if the other servers are too few
@@ -39,6 +39,11 @@ struct Found {
 }
 
 impl Found {
+    /// Whether the group may have data, although none of the servers so far does.
+    fn is_elsewhere(&self) -> bool {
+        self.logs.is_empty() && self.tombstones.is_empty() && !self.is_omitted
+    }
+
     /// The logs of the lineages that have not been deleted.
     fn live_logs(&self) -> impl Iterator<Item = &(usize, StoredLog)> {
         self.logs.iter().filter(|(_, log)| !self.tombstones.contains(&log.lineage))
@@ -67,6 +72,8 @@ enum Question {
     Revocations(Option<ClientName>),
     /// The groups that follow the pages that the server has sent so far, which are combined into one.
     Groups(Option<Inventory>),
+    /// Where the server looks for the groups that it has started but does not have.
+    Contacts,
 }
 
 impl Default for Question {
@@ -95,6 +102,8 @@ pub(super) struct Survey {
     /// The addresses that did not respond, each with the reason.
     silent: Vec<(String, String)>,
     groups: BTreeMap<GroupId, Found>,
+    /// The addresses at which the servers look for the groups that they do not have.
+    contacts: Vec<String>,
     /// The latest decision about each client name.
     revocations: BTreeMap<ClientName, Revocation>,
 }
@@ -111,10 +120,14 @@ impl Survey {
         if self.asked == self.addresses.len() && plan.finds_members {
             let missing = self.missing_members();
             extend(&mut self.addresses, &missing);
+            if self.groups.values().any(Found::is_elsewhere) {
+                extend(&mut self.addresses, &self.contacts);
+            }
         }
 
         let (server, request) = match &self.question {
             &Question::Revocations(after) => (None, OperatorRequest::Revocations { after }),
+            Question::Contacts => (None, OperatorRequest::Init { is_allowed: false }),
             Question::Groups(None) => (None, OperatorRequest::Inventory { from: GroupId(0) }),
             Question::Groups(Some(pages)) => {
                 (Some(pages.server), OperatorRequest::Inventory { from: pages.next.unwrap_or(GroupId(0)) })
@@ -130,6 +143,13 @@ impl Survey {
         let next = answers.and_then(|mut answers| match std::mem::take(&mut self.question) {
             Question::Revocations(after) => self.add_revocations(after, answers.pop()).map(Some),
             Question::Groups(earlier) => self.add_page(&address, earlier, answers.pop()),
+            Question::Contacts => {
+                // A release that lacks the request rejects it.
+                if let Some(OperatorAnswer::Creation { initial_members, .. }) = answers.pop() {
+                    extend(&mut self.contacts, &initial_members);
+                }
+                Ok(None)
+            }
         });
 
         match next {
@@ -163,7 +183,7 @@ impl Survey {
         })
     }
 
-    /// Returns `None` if this was the server's last page of groups.
+    /// Returns `None` if the server has nothing more to tell.
     fn add_page(
         &mut self,
         address: &str,
@@ -182,8 +202,12 @@ impl Survey {
         if pages.next.is_some() {
             return Ok(Some(Question::Groups(Some(pages))));
         }
+
+        // A server without any data may be waiting for `raftctl init`, whose permission the question would withdraw.
+        let has_data = pages.groups.iter().any(|(_, stored)| *stored != Stored::Nothing);
+        let is_waiting = pages.groups.iter().any(|(_, stored)| *stored == Stored::Nothing);
         self.add(address.into(), pages);
-        Ok(None)
+        Ok((has_data && is_waiting).then_some(Question::Contacts))
     }
 
     fn add(&mut self, address: String, Inventory { server: id, identity, is_witness, groups, .. }: Inventory) {

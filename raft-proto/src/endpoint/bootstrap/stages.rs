@@ -547,6 +547,11 @@ impl Bootstrap {
 }
 
 impl Joining {
+    /// The addresses at which this server looks for the group.
+    pub(crate) fn contacts(&self) -> impl Iterator<Item = &str> {
+        self.contacts.iter().map(String::as_str)
+    }
+
     /// `named` is set if this server is an initial member of the group.
     pub(crate) fn new(contacts: Vec<String>, named: Option<NamedBootstrap>) -> Self {
         let named = named.map(Box::new);

@@ -37,6 +37,9 @@ impl Endpoint {
             Bootstrap::Bootstrapping(fixed) => {
                 fixed.members.iter().map(|it| overrides.get(&it.id).unwrap_or(&it.address).as_str()).collect()
             }
+            Bootstrap::Joining(joining) if is_member => {
+                slot.group.bootstrap.initial_addresses().into_iter().chain(joining.contacts()).collect()
+            }
             other => other.initial_addresses(),
         });
         // `collect` would sort first, and each instance of the sort adds to the size of the WebAssembly build.

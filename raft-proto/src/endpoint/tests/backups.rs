@@ -176,6 +176,20 @@ impl Cluster {
 }
 
 #[test]
+fn a_backup_includes_a_group_that_the_given_server_is_waiting_to_join() {
+    let mut cluster = Cluster::unstarted(2, 0, |_, _| {});
+    for (id, group) in [(1, GROUP), (2, SECOND)] {
+        cluster.start(id);
+        cluster.try_start(id, group, bootstrap([id]));
+    }
+    cluster.try_start(1, SECOND, StartMode::Join { contacts: vec!["host:2".into()] });
+    assert_eq!(cluster.back_up(plan(&[1])).included(), [GROUP, SECOND]);
+
+    cluster.kill(2);
+    assert_eq!(cluster.back_up(plan(&[1])).report().unchecked, ["host:2"]);
+}
+
+#[test]
 fn a_backup_includes_the_groups_that_the_given_server_has_not_started() {
     let mut cluster = Cluster::with_groups(3, 3, |_, _| {});
     cluster.reopen(1, Vec::new());
