@@ -361,7 +361,8 @@ def _replay(
             recover.recover(copy, cluster=found.cluster, server=found.server, group=group.group, last=last)
 
         # The upgrades are performed below, because the engine would wait for any learners to support them.
-        settings = {"version_limit": 0}
+        # Warnings about the other members and paused timers do not apply to this copy.
+        settings: dict[str, int | str] = {"version_limit": 0, "log_level": "error"}
         config = Config(found.cluster, found.server, copy, listen="127.0.0.1:0", settings=settings, group=group.group)
         try:
             node = Node(machine, config)

@@ -279,6 +279,8 @@ pub mod backup {
 
     #[doc(inline)]
     pub use crate::api::backup::{BackupError, NewFile, Progress, verify, write};
+    #[doc(hidden)]
+    pub use crate::api::restore::restore_if;
     #[doc(inline)]
     pub use crate::api::restore::{RestoreOptions, Restored, restore};
     #[doc(inline)]

@@ -15,9 +15,10 @@ use raft_engine::{GroupId, Member};
 use serde_json::{Value, json};
 
 use crate::arguments::{Backup, Restore, Target};
+use crate::old_cluster;
 use crate::output::{Exit, Failure, Output, heading, list, plain, quoted, table};
 use crate::recover::{PAUSED_TIMERS, ahead_of_clock};
-use crate::survey::{Scope, Survey, credentials};
+use crate::survey::credentials;
 
 /// The default time that a member may go without progress.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -224,32 +225,7 @@ pub(crate) fn verify(paths: &[PathBuf], output: Output) -> Result<Exit, Failure>
     output.show(&json!({ "backups": all }), &texts).map(|()| exit)
 }
 
-/// Fails if one of `groups`, or any group if none is selected, has a leader at `--address`. The restored server would
-/// stop that group, and take over without the commands since the backup.
-fn check_that_cluster_is_down(target: &Target, groups: &[u64]) -> Result<(), Failure> {
-    // A restore needs neither addresses nor credentials.
-    let Ok(survey) = Survey::take(target, Scope::Reachable) else { return Ok(()) };
-    for (server, answer) in survey.answers() {
-        let mut selected = answer.groups.iter().filter(|it| groups.is_empty() || groups.contains(&it.id.0));
-        if let Some(group) = selected.find(|group| group.leader.is_some()) {
-            return Err(Failure::new(format_args!(
-                "nothing was restored, because cluster {} is running: {} reports that group {} has a leader. A restore \
-                 would discard everything since the backup.\n  What to do:\n    \
-                 - To replace a lost server, you do not need a backup. Follow `raftctl status`.\n    \
-                 - To rehearse a restore, pass another name to --cluster.\n    \
-                 - To return the whole cluster to the backup, stop all of its servers first.",
-                survey.cluster,
-                server.name(),
-                group.id,
-            )));
-        }
-    }
-    Ok(())
-}
-
 pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> Result<Exit, Failure> {
-    check_that_cluster_is_down(target, &arguments.groups)?;
-
     let Restore { file, directory, id, name, member_address, metadata, revision_floor, holders_gone, .. } = arguments;
     let mut options = RestoreOptions::default();
     (options.id, options.name, options.address, options.cluster) =
@@ -264,11 +240,13 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
         let mut bar = ProgressLine::new("restored", output);
         let opened = open(file).map_err(BackupError::Io);
         opened.and_then(|(mut from, bytes)| {
-            backup::restore(&mut from, directory, &options, &mut |done| bar.show(done, bytes))
+            let check = |restored: &Restored| old_cluster::check_is_down(target, arguments, restored);
+            backup::restore_if(&mut from, directory, &options, &mut |done| bar.show(done, bytes), &check)
         })
     };
     let failed = |error| Failure::new(format_args!("cannot restore {}: {}", quoted(file.display()), plain(error)));
-    let Restored { backup, cluster, server, groups, .. } = restored.map_err(failed)?;
+    let restored = restored.map_err(failed)?.map_err(|reason| format!("nothing was restored: {reason}"));
+    let Restored { backup, cluster, server, groups, .. } = restored.map_err(Failure::new)?;
 
     let revision = groups.iter().map(|group| group.revision).max().unwrap_or_default();
     let vacancies = groups.iter().flat_map(|group| &group.configuration.vacancies);
@@ -308,7 +286,9 @@ pub(crate) fn restore(target: &Target, arguments: &Restore, output: Output) -> R
     others += if commands.is_empty() { "." } else { ". To re-add the members listed in the backup:" };
 
     let old = if cluster == backup.cluster {
-        "Stop all old servers, wherever they are running. A majority of them would keep the old group alive".into()
+        "Stop all old servers, wherever they are running, and keep their directories. The restored server lacks the \
+         commands that they have accepted since the backup"
+            .into()
     } else {
         format!(
             "Give the clone its own secret. Because its cluster name differs, the clone cannot affect cluster {}",

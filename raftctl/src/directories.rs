@@ -352,14 +352,15 @@ fn recommend(directories: &[Inspection<'_>], groups: &[GroupCopy<'_>]) -> String
             (false, _) => lost.push(best),
         }
     }
-    if lost.is_empty() && intact.is_empty() {
-        return String::new();
-    }
 
     let mut text = String::new();
-    if lost.iter().any(|(_, _, group)| is_superseded(group)) {
-        text += "\nA superseded group has already been recovered or restored on another server. Recover it here only \
-                 to discard that server's data. See \"If old servers return\" in docs/operating/disaster-recovery.md.\n";
+    if groups.iter().any(|(_, _, group)| is_superseded(group)) {
+        text += "\nA superseded group has already been recovered or restored on another server. If that was a mistake, \
+                 treat that server as lost, and inspect only the superseded directories. Recovering one of them \
+                 discards that server's data. See \"If old servers return\" in docs/operating/disaster-recovery.md.\n";
+    }
+    if lost.is_empty() && intact.is_empty() {
+        return text;
     }
     let unread = Vec::from_iter(directories.iter().filter(|it| it.result.is_err()).map(|it| quoted(it.path.display())));
     if !unread.is_empty() {
@@ -373,7 +374,11 @@ fn recommend(directories: &[Inspection<'_>], groups: &[GroupCopy<'_>]) -> String
 
     if !intact.is_empty() {
         let ids = list(intact.iter().map(|(_, _, group)| group.group));
-        text += &format!("\nThese groups have a majority in these directories, so just start their servers: {ids}.\n");
+        text += &format!(
+            "\nGroups with a majority in these directories: {ids}. To bring them back, just start their servers. To undo \
+             a command, follow \"Undoing a mistake\" in docs/operating/disaster-recovery.md on any directory with the \
+             highest LAST.\n"
+        );
     }
     // A group with a majority needs a recovery only if its state has diverged, which the directories do not show.
     let has_one_group = groups.iter().all(|(_, _, group)| group.group == groups[0].2.group);

@@ -40,6 +40,7 @@ mod init;
 mod keys;
 mod log;
 mod manual;
+mod old_cluster;
 mod output;
 mod placement;
 mod recover;

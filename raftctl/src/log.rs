@@ -144,8 +144,8 @@ pub(crate) fn preview(directory: &Path, group: GroupId, revision: u64, decode: D
     text += &problem;
     text += &match replay_start.filter(|(start, _)| *start < first.revision) {
         Some((start, time)) => format!(
-            "The recovered server replays the log from revision {start}{}, so it needs a build that applies the \
-             commands since then as they were originally applied.\n\n",
+            "The recovered server replays the log from revision {start}{}. Unless your commands run on the leader, as \
+             those of a replicated object do, it needs a build that applies them as they were originally applied.\n\n",
             time.map_or(String::new(), |time| format!(" ({time})"))
         ),
         None => "The recovered server does not need to replay any commands.\n\n".into(),

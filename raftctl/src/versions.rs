@@ -76,7 +76,7 @@ fn downgrade(survey: &Survey, current: Versions, formats: Option<&Pending>, vers
     let unknown = Vec::from_iter(members().filter(|asked| logged(asked).is_none()).map(QueriedServer::name));
     if !unknown.is_empty() {
         format!(
-            "Members can only be downgraded to a build that supports both. Even that is uncertain, because {} may have \
+            "Members can only be downgraded to a build that supports both. Before a downgrade, check that {} has not \
              logged an upgrade.",
             list(unknown)
         )

@@ -19,7 +19,7 @@ const RAFTCTL: &[&str] = &[
     "backups placement reports",
     "changes recover",
     "abandon directories init log",
-    "status",
+    "old_cluster status",
     "versions",
     "connection diagnosis",
     "keys manual secret survey",

@@ -1,6 +1,7 @@
 //! Creates the first server's data directory from a backup. The directory is built under a temporary name and renamed
 //! once it is complete.
 
+use std::convert::Infallible;
 use std::fs;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
@@ -82,7 +83,8 @@ fn disk_error(error: impl ToString) -> Error {
 /// watches are terminated. Revisions continue from a value derived from this machine's wall clock, so fencing tokens do
 /// not decrease.
 ///
-/// **Stop all old servers first.** Otherwise, a majority of them would continue to run as the old group.
+/// **Stop all old servers first.** Those that reach the restored server stop the group, and a majority of the others
+/// would continue to run as the old group.
 ///
 /// # Errors
 /// Fails if the backup is incomplete or corrupt, `directory` is not empty or is in use, or the options do not match the
@@ -93,6 +95,21 @@ pub fn restore(
     options: &RestoreOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, BackupError<RestoreRefusal>> {
+    let Ok(restored) = restore_if::<Infallible>(from, directory, options, progress, &|_| Ok(()))?;
+    Ok(restored)
+}
+
+/// Like [`restore`], but creates the directory only if `check` approves of its contents.
+///
+/// # Errors
+/// The same as for [`restore`]. The inner error is that of `check`.
+pub fn restore_if<Objection>(
+    from: &mut dyn Read,
+    directory: &Path,
+    options: &RestoreOptions,
+    progress: &mut dyn FnMut(u64),
+    check: &dyn Fn(&Restored) -> Result<(), Objection>,
+) -> Result<Result<Restored, Objection>, BackupError<RestoreRefusal>> {
     let _survives = SurvivesFileLimit::new();
     let target = check_target(directory)?;
 
@@ -125,10 +142,20 @@ pub fn restore(
 
         let backup = reader.finish()?;
         let groups = restore.finish(&backup).map_err(BackupError::Source)?;
+        let restored = Restored { backup, cluster, server, groups };
+        if let Err(objection) = check(&restored) {
+            return Ok(Err(objection));
+        }
+
         fs::rename(&unfinished, &target).and_then(|()| sync_parent_directory(&target)).map_err(disk_error)?;
-        Ok(Restored { backup, cluster, server, groups })
+        Ok(Ok(restored))
     };
-    fill().inspect_err(|_| drop(fs::remove_dir_all(&unfinished)))
+
+    let result = fill();
+    if !matches!(result, Ok(Ok(_))) {
+        drop(fs::remove_dir_all(&unfinished));
+    }
+    result
 }
 
 /// Returns the absolute path of `directory`, after checking that a directory can be renamed to it.

@@ -138,7 +138,10 @@ pub(super) fn missing_voters(survey: &Survey) -> Option<Finding> {
         let name = vacancy.name.map(|name| format!(" for {name}")).unwrap_or_default();
         format!("{}{name}", command(survey, format_args!("remove {}", vacancy.id)))
     };
-    let finding = steps.fold(Finding::degraded(Problem::MissingVoters, cause), Finding::step);
+    let finding = Finding::degraded(Problem::MissingVoters, cause).step(
+        "If that was a mistake, stop here. See \"If old servers return\" in docs/operating/disaster-recovery.md.",
+    );
+    let finding = steps.fold(finding, Finding::step);
     Some(finding.step(format!(
         "If the group is meant to have fewer voters, give up each one that will not return: {}.",
         list(configuration.vacancies.iter().map(remove))
@@ -157,13 +160,16 @@ fn fill(survey: &Survey, configuration: &Configuration, vacancy: &Vacancy, skipp
         };
         let discard = discard(survey, asked);
         let first = if has_copy(answer, survey.group) { format!("Run {discard}. Have") } else { "Have".into() };
-        return format!("{first} the application on {name} start the group, unless it does so by itself. {joins}.");
+        return format!("{first} the application on {name} start the group, for example by restarting it. {joins}.");
     }
 
     if let Some(name) = vacancy.name {
-        let start = format!("Start {name} with its usual arguments, unless you already have, and add it to --address");
+        let start = format!(
+            "Start {name} with its usual arguments, unless you already have. If it is running but not listed here, add \
+             it to --address. Keep any old directory, which may have other groups, or commands that this one lacks"
+        );
         if replaces_automatically(survey) {
-            return format!("{start}. With an empty directory, it joins automatically.");
+            return format!("{start}. With that moved elsewhere and an empty one instead, it joins automatically.");
         }
         let add = command(survey, format_args!("add ID HOST:PORT{metadata}"));
         return format!("{start}. Automatic replacement is disabled, so run {add} with the ID shown in its status.");

@@ -399,7 +399,7 @@ impl RespondingServer<'_> {
                 "Either choice discards the commands that only the other side has, even if they were acknowledged. Use \
                  `raftctl log DIRECTORY` to find them, and submit them again afterward.",
             )
-            .step(self.discard_and_rejoin("To keep the other servers' data"))
+            .step(self.discard_and_rejoin("To keep the other lineage, and give up the data on this server"))
             .step(format!(
                 "To revert to the data on {name} instead: first replace the servers of the other lineage in any other \
                  groups that they have, which would otherwise lose their data. Stop all servers and move the data \

@@ -92,7 +92,10 @@ pub(crate) fn discard_group(
 
     // An application that has only this group may exit as soon as it is discarded.
     let text = match operator.inactive_groups(limit).ok().is_none_or(|groups| groups.discarded.contains(&group)) {
-        true => format!("server {server} has discarded group {group}. It can be added to the group again"),
+        true => format!(
+            "server {server} has discarded group {group}. It can rejoin once its application starts the group again, \
+             for example after a restart"
+        ),
         false => format!("nothing was changed, because server {server} does not have group {group}"),
     };
     output.finish(&json!({ "server": server.0, "group": group.0 }), &text)

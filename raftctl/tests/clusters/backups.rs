@@ -12,6 +12,9 @@ use raft_tests::wait::{BOUND, retry, until};
 
 use crate::cluster::{Cluster, PRIVATE, RunResult, raftctl};
 
+/// The options for restoring a clone.
+const DRILL: &str = "--id 1 --cluster drill --member-address 127.0.0.1:1";
+
 impl Cluster {
     fn file(&self, name: &str) -> String {
         self.path(name).display().to_string()
@@ -43,9 +46,14 @@ fn a_backup_is_not_restored_over_a_running_cluster() {
 
     let restore = format!("restore {file} {} --id 1", cluster.directory(1));
     cluster.ask(3, &restore).says(1, &["nothing was restored", "you do not need a backup"]);
-    assert!(!fs::exists(cluster.directory(1)).unwrap());
+    // `sudo` drops the environment, with the addresses and the secret.
+    run(&restore).says(1, &["nothing was restored", "lacks the credentials"]);
+    run(&format!("{restore} --secret-file {}", cluster.file("secret"))).says(1, &["has a leader"]);
+    for directory in [cluster.directory(1), cluster.directory(1) + ".restoring"] {
+        assert!(!fs::exists(directory).unwrap());
+    }
 
-    let drill = format!("restore {file} {} --id 1 --cluster drill --member-address 127.0.0.1:1", cluster.file("drill"));
+    let drill = format!("restore {file} {} {DRILL}", cluster.file("drill"));
     cluster.ask(3, &drill).says(0, &["in cluster drill"]);
 
     cluster.stop(2);
@@ -86,8 +94,9 @@ fn follower_backup_contains_all_acknowledged_commands_and_empty_servers_join_aft
 
 #[test]
 fn a_restore_that_is_run_on_every_server_succeeds_on_one() {
-    let cluster = Cluster::new();
+    let mut cluster = Cluster::new();
     let file = cluster.back_up(1);
+    (1..=3).for_each(|id| cluster.stop(id));
     for (id, more) in [(1, ""), (2, ""), (3, ""), (4, "--member-address 127.0.0.1:1")] {
         let directory = cluster.file(&format!("restored-{id}"));
         let result = run(&format!("restore {file} {directory} --id {id} {more}"));
@@ -226,7 +235,7 @@ fn one_backup_stream_contains_all_groups() {
     // A group that has never had a leader does not have any data to back up.
     cluster.change(1, "check-consistency --group 7");
     let mut backup = cluster.command(1, "backup - --all-groups --timeout 30").stdout(Stdio::piped()).spawn().unwrap();
-    let words = format!("restore - {} --id 1 --json", cluster.file("restored"));
+    let words = format!("restore - {} --id 1 --json --member-address 127.0.0.1:1", cluster.file("restored"));
     let restored = RunResult::of(raftctl(&words).stdin(backup.stdout.take().unwrap())).json();
     assert!(backup.wait().unwrap().success());
     assert_eq!([0, 1].map(|at| restored["groups"][at]["group"].as_u64()), [Some(1), Some(7)]);
@@ -303,7 +312,7 @@ fn a_corrupt_snapshot_is_replaced_during_an_application_backup() {
     }
     cluster.node(1).group().backup(&cluster.path("second"), BOUND).unwrap();
 
-    cluster.stop(1);
+    (1..=3).for_each(|id| cluster.stop(id));
     run(&format!("verify {}", cluster.directory(1))).says(0, &[]);
     run(&format!("restore {} {} --id 1", cluster.file("second"), cluster.file("restored"))).says(0, &[]);
 }
@@ -348,7 +357,7 @@ fn killed_backup_or_restore_leaves_no_result_and_can_be_retried() {
     let whole = fs::read(cluster.back_up(1)).unwrap();
     assert!(!partial.exists());
 
-    let words = format!("restore - {} --id 1", cluster.file("restored"));
+    let words = format!("restore - {} --id 1 --member-address 127.0.0.1:1", cluster.file("restored"));
     for bytes in [3 << 19, whole.len()] {
         let mut restore = raftctl(&words).stdin(Stdio::piped()).spawn().unwrap();
         restore.stdin.as_mut().unwrap().write_all(&whole[..bytes]).unwrap();
@@ -381,7 +390,7 @@ fn progress_is_shown_only_on_a_terminal() {
     for (words, line) in [
         (format!("backup {}", cluster.file("second")), "is taking a snapshot"),
         (format!("verify {file}"), "verified 0 MB of 0 MB"),
-        (format!("restore {file} {} --id 1", cluster.file("restored")), "restored 0 MB of 0 MB"),
+        (format!("restore {file} {} {DRILL}", cluster.file("restored")), "restored 0 MB of 0 MB"),
     ] {
         assert!(cluster.command(1, &words).stderr(terminal.try_clone().unwrap()).output().unwrap().status.success());
         // The command erases the line when it finishes.

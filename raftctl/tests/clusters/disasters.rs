@@ -99,7 +99,7 @@ fn a_server_restores_the_groups_of_other_servers_too() {
     let [file, restored] = ["backup", "restored"].map(|name| cluster.path(name).display().to_string());
     cluster.change(*members(1).first().unwrap(), &format!("backup {file}"));
     let id = members(1).into_iter().find(|id| GROUPS.into_iter().any(|group| !members(group).contains(id))).unwrap();
-    let restore = format!("restore {file} {restored} --id {id} --only-this-server");
+    let restore = format!("restore {file} {restored} --id {id} --only-this-server --member-address 127.0.0.1:1");
     let advice = all_advised(RunResult::of(&mut raftctl(&restore)).says(0, &[]), "add");
     assert_eq!(advice.len(), GROUPS.flat_map(members).filter(|&member| member != id).count());
 }

@@ -26,7 +26,7 @@ fn directory_from_another_lineage_offers_both_remedies() {
     cluster.stop(3);
     cluster.start_named(3, "first-3");
     let status = cluster.until_problems(1, &[("wrong-server", Some(new)), ("other-lineage", Some(old))]);
-    status.says(1, &["may hold the last copy", "To keep the other servers' data", "raftctl recover"]);
+    status.says(1, &["may hold the last copy", "To keep the other lineage", "raftctl recover"]);
     status.says(1, &["Either choice discards", "raftctl log"]);
 
     cluster.stop(3);

@@ -50,7 +50,7 @@ fn a_downgrade_is_promised_only_while_it_is_possible() {
     cluster.until_says(1, "status", PROMISE).says(0, &["server 1, which has a `version_limit`"]);
 
     cluster.stop(3);
-    cluster.until_says(1, "status", "server 3 may have logged an upgrade");
+    cluster.until_says(1, "status", "server 3 has not logged an upgrade");
     start(&mut cluster, 3, 1, "off");
 
     cluster.change(1, "set version_limit=off");
