@@ -128,7 +128,9 @@ impl Extension for Volumes {
 
         let initial_member = |place| InitialMember::new(name(place), address(place), Vec::new());
         let is_created = world.invariants.iter().all(|group| group.committed() > FIRST_INDEX);
-        let listed = if is_created { self.holders.len() } else { world.profile.initial };
+        // A recovered server refuses to start until it is listed, and says so.
+        let is_recovered = world.invariants.iter().any(|group| group.is_recovered());
+        let listed = if is_created || is_recovered { self.holders.len() } else { world.profile.initial };
         settings.initial_members = (0..listed).map(initial_member).collect();
         settings.name = Some(name(world.servers[server].place));
     }

@@ -309,9 +309,14 @@ impl Invariants {
         self.copies[server].is_of_old_group
     }
 
+    /// Whether the group has been recovered.
+    pub(crate) fn is_recovered(&self) -> bool {
+        self.record.last_recovery > 0
+    }
+
     /// Whether the group has been recovered, and this server still has an earlier attempt to bootstrap it.
     pub(crate) fn predates_recovery(&self, server: usize) -> bool {
-        self.record.last_recovery > 0 && self.has_other_bootstrap_entry(server)
+        self.is_recovered() && self.has_other_bootstrap_entry(server)
     }
 
     /// Records that a server that was never a member of this lineage starts with an empty directory, which cannot hold
