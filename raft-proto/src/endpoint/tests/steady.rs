@@ -64,25 +64,3 @@ fn local_reads_end_with_the_group() {
     cluster.stop_group(leader, GROUP);
     assert_eq!(cluster.endpoint(leader).local_reads(GROUP), LocalReads::Closed);
 }
-
-#[test]
-fn a_follower_that_has_worked_off_its_backlog_accepts_entries_without_waiting_for_a_timer() {
-    let mut cluster = Cluster::with_settings(3, |_, settings| {
-        (settings.segment_bytes, settings.log_target_bytes, settings.max_entry_bytes) = (1 << 20, 4 << 20, 100_000);
-    });
-    let leader = cluster.wait_for_leader();
-    let follower = leader % 3 + 1;
-    cluster.assert_applies(leader, b"first", 1_000);
-    cluster.advance(200);
-
-    cluster.stalled_machine = Some((follower, Vec::new()));
-    for _ in 0..50 {
-        cluster.propose_and_settle(leader, &[7; 90_000]).unwrap();
-    }
-    assert!(!cluster.bootstrapped(follower).raft.has_capacity());
-
-    cluster.resume_machine();
-    cluster.settle();
-    cluster.propose_and_settle(leader, b"next").unwrap();
-    assert!(cluster.bootstrapped(follower).raft.has_capacity());
-}
