@@ -5,7 +5,9 @@
 use std::sync::Arc;
 
 use raft_proto::endpoint::{Observed, ObservedEntry, Role};
-use raft_proto::types::{Configuration, Entry, EntryKind, Identity, Index, LogTime, Member, Position, ServerId};
+use raft_proto::types::{
+    Configuration, Entry, EntryKind, Identity, Index, LogTime, Member, Position, Reached, ServerId,
+};
 use raft_sim::{
     Coverage, Ended, EntryId, Exemption, Feature, History, Invariants, Limits, Lost, Options, Report, Request, Seen,
     Violation, run,
@@ -434,7 +436,17 @@ fn applying_twice_or_out_of_order_is_caught() {
     broken(group.invariants.handed(0, &[entry(2, 1, EntryKind::NoOp)]), "each once");
     group.invariants.started(1, 1);
     broken(group.invariants.handed(1, &[entry(2, 1, EntryKind::Commands)]), "the same entry");
-    broken(group.invariants.restoring(0, 1, false), "never rolls an application back");
+}
+
+#[test]
+fn rolling_back_is_caught_unless_a_diverged_state_keeps_its_commands() {
+    let mut group = Group::committed();
+    let (snapshot, rule) = (Reached { index: 1, revision: 7 }, "never rolls an application back");
+    group.invariants.started(0, 2);
+    broken(group.invariants.restoring(0, snapshot, None), rule);
+    broken(group.invariants.restoring(0, snapshot, Some(Reached { index: 2, revision: 8 })), rule);
+    broken(group.invariants.restoring(0, snapshot, Some(Reached { index: 1, revision: 7 })), rule);
+    group.invariants.restoring(0, snapshot, Some(Reached { index: 2, revision: 7 })).unwrap();
 }
 
 #[test]

@@ -7,7 +7,7 @@ use raft_proto::endpoint::{
     ConnectionId, Effect, Event, Frame, HostEvent, NotApplied, Outcome, RequestId, Role, Unknown,
 };
 use raft_proto::memory_disk::IoQueue;
-use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, ReadPoint, phrases};
+use raft_proto::types::{DiskStep, DiskWork, DiskWorkId, GroupId, Identity, LogData, Reached, ReadPoint, phrases};
 
 use super::{Checked, Due, Scheduled, World, group_at};
 use crate::checkers::history::{Ended, Request};
@@ -124,7 +124,9 @@ impl World {
                 let is_marked = |file: &raft_proto::types::FileName| file.0.starts_with(&format!("diverged-{id}-"));
                 let has_diverged = self.status_of(server, group).is_some_and(|status| status.divergence.is_some())
                     || self.servers[server].disk.names().iter().any(is_marked);
-                self.invariants[group].restoring(server, meta.position.index, has_diverged)?;
+                let diverged = has_diverged.then(|| self.host(server, group).state.reached());
+                let snapshot = Reached { index: meta.position.index, revision: meta.last_revision };
+                self.invariants[group].restoring(server, snapshot, diverged)?;
             }
             Work::Restore { meta, with_host: false, .. } => {
                 self.note(server, Kind::RestoreSessions, [id.0, meta.position.index]);

@@ -628,6 +628,7 @@ impl World {
                 self.coverage.snapshots_installed += 1;
             }
             host.state = state;
+            host.held.index = host.held.index.min(index);
             if self.profile.durable_host {
                 this.saved[group] = host.state.clone();
                 self.states[group].saved(server);

@@ -22,8 +22,8 @@ use super::history::History;
 use super::violation::{Checked, LEADER_COMPLETENESS, STATE_MACHINE_SAFETY, Violation};
 use raft_proto::endpoint::{Observed, ObservedEntry, Role};
 use raft_proto::types::{
-    Configuration, Entry, EntryKind, FIRST_INDEX, FIRST_SNAPSHOT, Index, NewEntry, Position, Revision, ServerId,
-    SessionKey, Term,
+    Configuration, Entry, EntryKind, FIRST_INDEX, FIRST_SNAPSHOT, Index, NewEntry, Position, Reached, Revision,
+    ServerId, SessionKey, Term,
 };
 
 /// The identity of the entry at some index.
@@ -668,12 +668,15 @@ impl Invariants {
         (copy.handed, copy.held) = (copy.handed.max(index), copy.held.max(index));
     }
 
-    /// Checks a snapshot that is about to replace an application's state.
-    pub fn restoring(&mut self, server: usize, index: Index, has_diverged: bool) -> Checked {
-        let copy = &mut self.copies[server];
-        // A diverged state may be replaced with another state at the same index.
-        let is_newer = index > copy.handed || (has_diverged && index == copy.handed);
-        if !is_newer && index > 0 && !copy.is_of_old_group {
+    /// Checks a snapshot that is about to replace an application's state. `diverged` is the position of that state if
+    /// the replica has diverged, or is still marked as diverged.
+    pub fn restoring(&mut self, server: usize, snapshot: Reached, diverged: Option<Reached>) -> Checked {
+        let (copy, index) = (&mut self.copies[server], snapshot.index);
+        // A diverged state may be replaced with one that has the same commands. Application-managed state records only
+        // its revision, so it may have passed later entries that have none.
+        let has_same_commands = |state: Reached| state == Reached { index: copy.handed, revision: snapshot.revision };
+        let is_replacement = diverged.is_some_and(|state| index == copy.handed || has_same_commands(state));
+        if index <= copy.handed && !is_replacement && index > 0 && !copy.is_of_old_group {
             return broken(
                 "a snapshot never rolls an application back",
                 format!("server {server} restores {index} after its application received {}", copy.handed),

@@ -135,6 +135,9 @@ impl Scenario for Overload {
         let timeout = if has_long_links { timeout.max(MIN_TIMEOUT_ON_LONG_LINKS) } else { timeout };
         let (now, pause) = (world.queue.now(), timeout * self.rng.u32(50..=150) / 100);
         let [kill_at, pause_at] = [(); 2].map(|()| Some(now + self.rng.millis(2_000..12_000)));
+        // A lone voter confirms its own corrupt state, and rightly stops when the replay after a restart differs.
+        let is_alone = leader_and_voters(world).is_some_and(|(_, voters)| voters.len() == 1);
+        let kill_at = kill_at.filter(|_| !(is_alone && world.states[GROUP].is_corrupted));
         let ends_at = now + LENGTH + pause;
         self.case = Some(Case {
             loads: loads.collect(),
