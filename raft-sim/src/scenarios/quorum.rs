@@ -62,11 +62,12 @@ pub(crate) fn lose_quorum(world: &mut World) -> Checked {
     Ok(())
 }
 
-/// Records the groups that were recovered without a survivor that has their data.
+/// Records the groups that were recovered without a survivor that has their data or their tombstone.
 fn leave_out_survivor(world: &mut World, server: usize, survivors: &Survivors, recovered: &[(usize, GroupReport)]) {
     for (group, (chosen, after)) in recovered.iter().enumerate() {
         let is_listed = volumes::keeps_out(world, &after.configuration, survivors.ids[server]);
-        if *chosen != server && (is_listed || super::recovery::has_group(world, server, group)) {
+        let has_tombstone = world.servers[server].deleted.contains(&group);
+        if *chosen != server && (is_listed || has_tombstone || super::recovery::has_group(world, server, group)) {
             leave_out(world, server, group);
         }
     }
