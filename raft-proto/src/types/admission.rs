@@ -10,6 +10,9 @@
 //!   the rate of completions reflects the demand rather than the capacity.
 //! - A command is rejected only if commands have recently waited for a significant part of its timeout. That must hold
 //!   both for the oldest pending command and for the last completed one, which rules out a single pause.
+//!
+//! Every member decides for its own callers. One that is overloaded keeps the backlog at its limit, so another member
+//! with a slightly higher estimate would reject everything. A member that contributes little has a higher limit.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,6 +24,8 @@ use super::Time;
 const WAIT_DIVISOR: u32 = 2;
 /// A command is never rejected while earlier ones wait for less than its timeout divided by this.
 const AGE_DIVISOR: u32 = 8;
+/// A member contributes little if its own commands are fewer than the pending ones divided by this.
+const SHARE_DIVISOR: u64 = 8;
 /// Commands that wait this long are part of a standing queue. A measurement also spans at least this much time.
 const STANDING_WAIT: Duration = Duration::from_millis(20);
 /// A measurement is discarded if there has been no standing queue for this long.
@@ -35,6 +40,8 @@ const MAX_ARRIVALS: usize = 4096;
 struct Mark {
     /// The number of the last command.
     through: u64,
+    /// The number of this member's own commands up to that point.
+    own: u64,
     at: Time,
 }
 
@@ -51,6 +58,8 @@ struct Measurement {
 pub(crate) struct Admission {
     started: u64,
     completed: u64,
+    own_started: u64,
+    own_completed: u64,
     /// When the pending commands arrived, oldest first.
     arrivals: VecDeque<Mark>,
     /// The start of the interval that is being measured, if there is a standing queue.
@@ -61,8 +70,9 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Records the numbers of the last command that has started and of the last one that has completed.
-    pub(crate) fn observe(&mut self, now: Time, started: u64, completed: u64) {
+    /// Records the numbers of the last command that has started and of the last one that has completed, and how many
+    /// commands this member has ever started itself.
+    pub(crate) fn observe(&mut self, now: Time, started: u64, completed: u64, own: u64) {
         if completed < self.completed {
             *self = Self::default();
         }
@@ -76,11 +86,11 @@ impl Admission {
         if started > self.started.max(completed) {
             let is_full = self.arrivals.len() == MAX_ARRIVALS;
             match self.arrivals.back_mut().filter(|last| is_full || now.since(last.at) < RESOLUTION) {
-                Some(last) => last.through = started,
-                None => self.arrivals.push_back(Mark { through: started, at: now }),
+                Some(last) => (last.through, last.own) = (started, own),
+                None => self.arrivals.push_back(Mark { through: started, own, at: now }),
             }
         }
-        (self.started, self.completed) = (started, completed);
+        (self.started, self.completed, self.own_started) = (started, completed, own);
     }
 
     /// Forgets pending commands that validation rejected or a new leader discarded.
@@ -95,9 +105,11 @@ impl Admission {
 
     fn record_completions(&mut self, now: Time, completed: u64) {
         self.last_wait = self.oldest_wait(now);
-        while self.arrivals.pop_front_if(|arrival| arrival.through <= completed).is_some() {}
+        while let Some(arrival) = self.arrivals.pop_front_if(|arrival| arrival.through <= completed) {
+            self.own_completed = arrival.own;
+        }
 
-        let end = Mark { through: completed, at: now };
+        let end = Mark { through: completed, own: self.own_completed, at: now };
         match self.interval {
             _ if self.last_wait < STANDING_WAIT => {
                 self.interval = None;
@@ -123,12 +135,25 @@ impl Admission {
         self.arrivals.front().map_or(Duration::ZERO, |oldest| now.since(oldest.at))
     }
 
+    fn pending(&self) -> u64 {
+        self.started.saturating_sub(self.completed)
+    }
+
     /// Returns the shortest timeout with which a new command is admitted. This is zero unless there is a standing
     /// queue.
     pub(crate) fn min_timeout(&self, now: Time) -> Duration {
+        let contributes_little = self.own_started.saturating_sub(self.own_completed) < self.pending() / SHARE_DIVISOR;
+        if contributes_little { self.favored_min_timeout(now) } else { self.usual_min_timeout(now) }
+    }
+
+    /// Like [`Self::min_timeout`], for a command that may wait for three quarters of its timeout.
+    pub(crate) fn favored_min_timeout(&self, now: Time) -> Duration {
+        self.usual_min_timeout(now) * 2 / 3
+    }
+
+    fn usual_min_timeout(&self, now: Time) -> Duration {
         let Some(Measurement { took, commands, .. }) = self.measurement else { return Duration::ZERO };
-        let pending = self.started.saturating_sub(self.completed);
-        let expected_wait = Duration::from_nanos((took.as_nanos() as u64 / commands).saturating_mul(pending));
+        let expected_wait = Duration::from_nanos((took.as_nanos() as u64 / commands).saturating_mul(self.pending()));
         (expected_wait * WAIT_DIVISOR).min(self.oldest_wait(now).min(self.last_wait) * AGE_DIVISOR)
     }
 }
@@ -141,11 +166,18 @@ mod tests {
         Time(0) + Duration::from_millis(milliseconds)
     }
 
+    impl Admission {
+        /// Observes a queue that has only this member's commands.
+        fn see(&mut self, now: Time, started: u64, completed: u64) {
+            self.observe(now, started, completed, started);
+        }
+    }
+
     /// Returns a queue that has received two commands per millisecond, and completed one, for a second.
     fn overloaded() -> Admission {
         let mut admission = Admission::default();
         for ms in 0..=1_000 {
-            admission.observe(at(ms), 2 * ms, ms);
+            admission.see(at(ms), 2 * ms, ms);
         }
         admission
     }
@@ -157,12 +189,24 @@ mod tests {
     }
 
     #[test]
+    fn a_member_is_favored_while_it_has_few_of_the_pending_commands() {
+        let mut admission = Admission::default();
+        for ms in 0..=1_000 {
+            admission.observe(at(ms), 2 * ms, ms, 2 * ms.min(400));
+        }
+        assert!((1_250..1_400).contains(&admission.min_timeout(at(1_000)).as_millis()));
+
+        admission.observe(at(1_000), 2_200, 1_000, 1_000);
+        assert!((2_300..2_500).contains(&admission.min_timeout(at(1_000)).as_millis()));
+    }
+
+    #[test]
     fn a_pause_is_not_overload() {
         let mut admission = Admission::default();
         for ms in 0..1_000 {
-            admission.observe(at(ms), ms + 1, ms.min(100));
+            admission.see(at(ms), ms + 1, ms.min(100));
         }
-        admission.observe(at(1_000), 1_000, 101);
+        admission.see(at(1_000), 1_000, 101);
         assert_eq!(admission.min_timeout(at(1_000)), Duration::ZERO);
     }
 
@@ -170,7 +214,7 @@ mod tests {
     fn a_pause_is_not_overload_even_if_the_usual_latency_is_high() {
         let mut admission = Admission::default();
         for ms in 0..1_800 {
-            admission.observe(at(ms), ms + 1, ms.min(1_000).saturating_sub(40));
+            admission.see(at(ms), ms + 1, ms.min(1_000).saturating_sub(40));
         }
         assert!(admission.min_timeout(at(1_800)) < Duration::from_millis(400));
     }
@@ -178,28 +222,28 @@ mod tests {
     #[test]
     fn a_burst_is_admitted_even_after_an_overload() {
         let mut admission = overloaded();
-        admission.observe(at(2_000), 2_000, 2_000);
-        admission.observe(at(2_001), 100_000, 2_000);
+        admission.see(at(2_000), 2_000, 2_000);
+        admission.see(at(2_001), 100_000, 2_000);
         assert_eq!(admission.min_timeout(at(2_011)), Duration::from_millis(80));
     }
 
     #[test]
     fn discarded_commands_no_longer_count() {
         let mut admission = overloaded();
-        admission.observe(at(1_000), 1_100, 1_000);
+        admission.see(at(1_000), 1_100, 1_000);
         assert!((190..210).contains(&admission.min_timeout(at(1_000)).as_millis()));
 
-        admission.observe(at(1_000), 1_000, 1_000);
-        admission.observe(at(2_000), 100_000, 1_000);
+        admission.see(at(1_000), 1_000, 1_000);
+        admission.see(at(2_000), 100_000, 1_000);
         assert_eq!(admission.min_timeout(at(2_000)), Duration::ZERO);
     }
 
     #[test]
     fn an_old_measurement_is_discarded() {
         let mut admission = overloaded();
-        admission.observe(at(2_000), 2_000, 2_000);
-        admission.observe(at(9_000), 2_001, 2_000);
-        admission.observe(at(9_001), 100_000, 2_001);
+        admission.see(at(2_000), 2_000, 2_000);
+        admission.see(at(9_000), 2_001, 2_000);
+        admission.see(at(9_001), 100_000, 2_001);
         assert_eq!(admission.min_timeout(at(10_000)), Duration::ZERO);
     }
 }

@@ -312,15 +312,15 @@ impl Endpoint {
         key: SessionKey,
         deadline: Time,
     ) -> bool {
-        let min_timeout = self.groups.get(group).map(|slot| slot.common.requests.admission.min_timeout(now));
-        let (left, min_timeout) = (deadline.since(now), min_timeout.unwrap_or_default());
-        if left >= min_timeout {
+        let Some(admission) = self.groups.get(group).map(|slot| &slot.common.requests.admission) else { return true };
+        let left = deadline.since(now);
+        if left >= admission.min_timeout(now) {
             return true;
         }
 
         let Some(client) = self.clients.connections.get_mut(&id).and_then(|it| it.client_mut()) else { return true };
         let follows = key.sequence > key.lowest_outstanding && key.sequence - 1 != client.last_rejected;
-        if follows && left >= min_timeout * 2 / 3 {
+        if follows && left >= admission.favored_min_timeout(now) {
             return true;
         }
         client.last_rejected = key.sequence;

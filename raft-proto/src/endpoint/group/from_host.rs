@@ -110,7 +110,8 @@ impl Group {
         let numbers =
             cx.common.raft().filter(|_| is_serving).map(|raft| raft.request_numbers(cx.common.machine.applied));
         let (logged, applied) = numbers.map_or((0, 0), |(logged, applied)| (logged + unlogged, applied));
-        cx.common.requests.admission.observe(cx.now, logged, applied);
+        let requests = &mut cx.common.requests;
+        requests.admission.observe(cx.now, logged, applied, requests.proposed + requests.validating);
     }
 
     fn try_again(&mut self, cx: &mut Context<'_>) {
@@ -160,6 +161,7 @@ impl Group {
         if let Some(reason) = cx.stall_reason().or_else(|| take_too_new(cx, &mut entries)) {
             return cx.refuse(entries.into_iter().map(|(request_id, _)| request_id), reason);
         }
+        cx.common.requests.proposed += entries.iter().map(|(_, entry)| u64::from(entry.count)).sum::<u64>();
         if evaluation::is_in_use(cx) {
             return self.evaluation.propose(cx, entries);
         }

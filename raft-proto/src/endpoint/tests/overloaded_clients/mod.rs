@@ -96,6 +96,28 @@ fn a_client_stays_and_is_served_while_a_member_overloads_the_group() {
 }
 
 #[test]
+fn a_member_that_lags_a_little_is_served_while_another_overloads_the_group() {
+    for is_on_leader in [false, true] {
+        let mut scene = Scene::new(20);
+        let (leader, follower, _) = scene.cluster.roles();
+        let (heavy, light) = if is_on_leader { (follower, leader) } else { (leader, follower) };
+        scene.add(member(heavy, 100, 8_000));
+        scene.add(member(light, 1, 8_000));
+        scene.add(client(1, 8_000));
+        scene.contact(2, light);
+        scene.run(8_000);
+
+        // A state machine that is always busy never makes up for a pause.
+        scene.paused_until.insert(light, scene.cluster.now + Duration::from_millis(1_200));
+        scene.run(8_000);
+        let counts = scene.run(20_000);
+        // The client itself holds back about half of its commands.
+        assert!(counts[1].applied >= 18 && counts[2].applied >= 7, "{counts:?}");
+        assert!(counts.iter().all(|it| it.failed == 0), "{counts:?}");
+    }
+}
+
+#[test]
 fn a_member_is_served_while_a_client_overloads_the_group() {
     let mut scene = Scene::new(20);
     scene.add(member(scene.cluster.roles().1, 5, 2_000));
