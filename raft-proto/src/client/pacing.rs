@@ -28,9 +28,11 @@ fn max_backlog(timeout: Duration) -> Duration {
 
 /// Returns the time that a waiting command must have left after a response with this round trip.
 ///
-/// It needs two round trips. A third lets the pipeline grow, and is unnecessary if that has reached its maximum.
+/// It needs two round trips. More let the pipeline grow until that has reached its maximum: by half in each round trip,
+/// and up to threefold if half of the timeout allows that.
 pub(super) fn time_needed(round_trip: Duration, timeout: Duration) -> Duration {
-    max_backlog(timeout).saturating_mul(2).clamp(2 * round_trip, 3 * round_trip)
+    let for_growth = (timeout / 2).clamp(3 * round_trip, 6 * round_trip);
+    max_backlog(timeout).saturating_mul(2).clamp(2 * round_trip, for_growth)
 }
 
 /// The circumstances in which a command was sent.
@@ -195,6 +197,15 @@ mod tests {
             let attempt = pacing.begin(at(0), 0, LIMIT, true);
             pacing.record_overloaded(at(60), attempt, at(left));
             assert!(time_needed(pacing.take_round_trip(), 6 * LIMIT) > Duration::from_millis(left));
+        }
+    }
+
+    #[test]
+    fn a_pipeline_that_a_pause_has_emptied_grows_faster_if_the_timeout_allows() {
+        let round_trip = Duration::from_millis(400);
+        for (timeout, limit_ms) in [(2 * LIMIT, 600), (6 * LIMIT, 1_200)] {
+            let left = time_needed(round_trip, timeout);
+            assert_eq!(Pacing::default().limit(1, timeout, left), Duration::from_millis(limit_ms));
         }
     }
 
