@@ -1,7 +1,7 @@
 //! Tests for the short pass of a group that only replicates, and for the reads that callers answer themselves.
 
 use super::{Cluster, GROUP, transfer_to};
-use crate::endpoint::{Change, LocalReads};
+use crate::endpoint::{Change, Consistency, LocalReads, Request};
 
 /// Returns three servers whose group has had some commands, and its leader.
 fn busy_group() -> (Cluster, u64) {
@@ -63,4 +63,20 @@ fn local_reads_end_with_the_group() {
 
     cluster.stop_group(leader, GROUP);
     assert_eq!(cluster.endpoint(leader).local_reads(GROUP), LocalReads::Closed);
+}
+
+#[test]
+fn raft_learns_at_once_that_a_backlog_has_cleared() {
+    let (mut cluster, leader) = busy_group();
+    let follower = leader % 3 + 1;
+
+    // The backlog is counted after a pass, so Raft still believes in it when the pass in which it clears has ended.
+    let (now, endpoint) = (cluster.now, cluster.endpoint(follower));
+    endpoint.with_group(now, GROUP, |_, cx| cx.common.machine.is_far_behind = true);
+    cluster.settle();
+    assert!(!cluster.bootstrapped(follower).raft.has_capacity());
+
+    cluster.submit(follower, Request::Read { consistency: Consistency::Stale });
+    cluster.settle();
+    assert!(cluster.bootstrapped(follower).raft.has_capacity());
 }
