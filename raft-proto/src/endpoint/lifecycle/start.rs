@@ -130,6 +130,9 @@ impl Endpoint {
             // The leader that invites this server dials it.
             (None, bootstrapping, _) if is_discarded || is_invited && bootstrapping.is_none() && offer.is_none() => {
                 self.begin_joining(now, (id, abilities, None), Vec::new(), None);
+                if is_discarded {
+                    self.dial_initial_members();
+                }
                 Ok(())
             }
             (None, Some(bootstrapping), _) => {
@@ -152,6 +155,13 @@ impl Endpoint {
             )),
         };
         started.inspect(|()| self.placements.note_start(id))
+    }
+
+    /// Connects to the named servers. A leader invites the successor of a lost member only once it is connected.
+    fn dial_initial_members(&mut self) {
+        for address in self.shared.settings.other_initial_addresses() {
+            self.shared.peers.know_contact(address, self.shared.random.u64(..));
+        }
     }
 
     /// Starts bootstrapping a new group.

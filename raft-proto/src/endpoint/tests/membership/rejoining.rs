@@ -1,5 +1,6 @@
 //! Tests for servers that leave a group, discard it and join it again.
 
+use super::named::{AFTER_MS, SOON_MS};
 use crate::endpoint::tests::*;
 use crate::types::{MemberRole, Placement, Priority};
 
@@ -237,6 +238,24 @@ fn a_named_server_returns_to_a_group_that_it_has_discarded() {
 
     let (role, priority, address) = (MemberRole::Voter, Priority::DEFAULT, "shop-3:1".into());
     cluster.changes(1, vec![MemberChange::Add { id: ServerId(3), role, priority, address, metadata: Vec::new() }]);
+    assert_eq!(cluster.applied(3), [b"first"]);
+}
+
+#[test]
+fn a_named_server_that_has_discarded_a_group_replaces_a_lost_holder_of_its_name() {
+    let mut cluster = Cluster::with_named_servers(3);
+    cluster.assert_applies(1, b"first", 100);
+    cluster.lose_volume(3, 13);
+    cluster.advance(AFTER_MS + SOON_MS);
+    cluster.lose_volume(3, 3);
+    assert_eq!(cluster.discard(3, false), DISCARDED);
+
+    // The leader only dials server 13, whose address this is.
+    cluster.kill(3);
+    cluster.advance(AFTER_MS);
+    cluster.start_at(3, 3);
+    cluster.advance(AFTER_MS + SOON_MS);
+    assert_eq!(cluster.voters_and_learners(1)[0], [1, 2, 3]);
     assert_eq!(cluster.applied(3), [b"first"]);
 }
 
