@@ -84,13 +84,18 @@ impl Moves {
 
     /// Notes the requests of servers that this leader's committed configuration does not list.
     fn note_removals(&mut self, world: &World, leader: usize) {
-        for (&(server, group), is_allowed) in self.asked.iter_mut().filter(|(_, is_allowed)| !**is_allowed) {
-            let view = world.observed(leader, group).filter(|view| view.role == Role::Leader);
-            let (Some(view), Some(endpoint)) = (view, world.endpoint(leader)) else { continue };
-            let committed = endpoint.observe_configurations(group_id(group)).iter().rfind(|(at, _)| *at <= view.commit);
-            *is_allowed = committed.is_some_and(|(_, members)| members.member(world.id_of(server)).is_none());
+        for (&replica, is_allowed) in self.asked.iter_mut().filter(|(_, is_allowed)| !**is_allowed) {
+            *is_allowed = can_confirm_removal(world, leader, replica);
         }
     }
+}
+
+/// Whether `leader` leads the group, and its committed configuration does not list the server.
+fn can_confirm_removal(world: &World, leader: usize, (server, group): Replica) -> bool {
+    let view = world.observed(leader, group).filter(|view| view.role == Role::Leader);
+    let (Some(view), Some(endpoint)) = (view, world.endpoint(leader)) else { return false };
+    let committed = endpoint.observe_configurations(group_id(group)).iter().rfind(|(at, _)| *at <= view.commit);
+    committed.is_some_and(|(_, members)| members.member(world.id_of(server)).is_none())
 }
 
 impl Extension for Moves {
@@ -219,10 +224,12 @@ fn discard(world: &mut World, (server, group): Replica) -> Checked {
     }
 
     let is_accepted = placement(world, (server, group)) == Some(Placement::Superseded);
+    // A leader may respond in the iteration in which it steps down, and is not observed as one after that.
+    let is_removed = (0..world.profile.servers).any(|leader| can_confirm_removal(world, leader, (server, group)));
     let moves = &mut world.extensions[MOVES];
     let (call, timeout) = (FIRST_CALL + moves.calls.len() as u64, moves.rng.millis(20..2_000));
     moves.calls.push((server, group));
-    *moves.asked.entry((server, group)).or_default() |= is_accepted;
+    *moves.asked.entry((server, group)).or_default() |= is_accepted || is_removed;
 
     world.note(server, Kind::DiscardGroup, [group as u64 + 1, is_accepted.into()]);
     let request = OperatorRequest::Discard { is_accepted, timeout }.into();
