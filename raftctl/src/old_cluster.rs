@@ -3,19 +3,19 @@
 
 use std::collections::BTreeSet;
 
-use raft_engine::GroupId;
 use raft_engine::backup::Restored;
 use raft_engine::operator::ConnectFailure;
+use raft_engine::{GroupId, Role};
 
 use crate::arguments::{Restore, Target};
 use crate::survey::{Absence, QueriedServer, Scope, Survey};
 
 const CONSEQUENCES: &str = "A restore would discard everything since the backup.\n  What to do:\n    \
     - To replace a lost server, you do not need a backup. Follow `raftctl status`.\n    \
-    - To rehearse a restore, pass another name to --cluster.\n    \
+    - To rehearse a restore, pass another name to --cluster and an unused address to --member-address.\n    \
     - To return the whole cluster to the backup, stop all of its servers first.";
 
-/// Fails if one of the restored groups has a leader in the old cluster, or might have one.
+/// Fails if one of the restored groups has a leader in the old cluster, or might get one.
 pub(crate) fn check_is_down(target: &Target, arguments: &Restore, restored: &Restored) -> Result<(), String> {
     let target = old_servers(target, arguments, restored);
     if target.address.is_empty() || restored.cluster != restored.backup.cluster {
@@ -35,7 +35,18 @@ pub(crate) fn check_is_down(target: &Target, arguments: &Restore, restored: &Res
     }
 
     // If the groups are spread over several servers, those that have been restored are running already.
-    match survey.servers.iter().find(|server| is_locked(server) && arguments.groups.is_empty()) {
+    if !arguments.groups.is_empty() {
+        return Ok(());
+    }
+    for (server, answer) in survey.answers() {
+        if answer.groups.iter().any(|it| it.role != Role::Bootstrapping && restored_groups.contains(&it.id)) {
+            return Err(format!(
+                "{} of the old cluster is still running, and may have newer data than the backup. {CONSEQUENCES}",
+                server.name()
+            ));
+        }
+    }
+    match survey.servers.iter().find(|server| is_locked(server)) {
         Some(QueriedServer { address, .. }) => Err(format!(
             "a server is running at {address}, and raftctl lacks the credentials to ask whether it is an old member. \
              {CONSEQUENCES}\n    \

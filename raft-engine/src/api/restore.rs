@@ -181,6 +181,9 @@ fn check_target(directory: &Path) -> Result<PathBuf, Error> {
         )));
     }
 
+    if is_locked(&fs::File::open(&path).map_err(failed)?) {
+        return Err(invalid(format!("{} is in use: stop its server first", path.display())));
+    }
     if path.read_dir().map_err(failed)?.next().is_some() {
         return Err(invalid(format!(
             "{} is not empty, and a restore never overwrites data: move it elsewhere first",
@@ -188,9 +191,6 @@ fn check_target(directory: &Path) -> Result<PathBuf, Error> {
         )));
     }
 
-    if is_locked(&fs::File::open(&path).map_err(failed)?) {
-        return Err(invalid(format!("{} is in use, although it is empty: stop its server first", path.display())));
-    }
     Ok(path)
 }
 
@@ -224,8 +224,9 @@ fn request_of(options: &RestoreOptions, original: ClusterId) -> Result<RestoreRe
     let cluster = options.cluster.as_deref().map_or(Ok(original.clone()), cluster_id).map_err(invalid)?;
     if cluster != original && options.address.is_none() {
         return Err(invalid(format!(
-            "the backup belongs to cluster {original}, so cluster {cluster} is a clone and needs its own address. To \
-             restore the original cluster, specify its name or omit the cluster (raftctl: --cluster, RAFT_CLUSTER)"
+            "the backup belongs to cluster {original}, so cluster {cluster} is a clone and needs its own address \
+             (raftctl: --member-address). To restore the original cluster, specify its name or omit the cluster \
+             (raftctl: --cluster, RAFT_CLUSTER)"
         )));
     }
 

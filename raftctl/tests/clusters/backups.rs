@@ -56,7 +56,11 @@ fn a_backup_is_not_restored_over_a_running_cluster() {
     let drill = format!("restore {file} {} {DRILL}", cluster.file("drill"));
     cluster.ask(3, &drill).says(0, &["in cluster drill"]);
 
+    run(&format!("restore {file} {} --id 1", cluster.directory(3))).says(1, &["stop its server first"]);
+
+    // A survivor without a leader would form a majority with any other old server that is restarted.
     cluster.stop(2);
+    cluster.until_says(3, &restore, "may have newer data than the backup");
     cluster.stop(3);
     cluster.ask(3, &restore).says(0, &["Stop all old servers"]);
 }
