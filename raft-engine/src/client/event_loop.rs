@@ -563,9 +563,7 @@ impl State {
                         sockets.tick(now, events);
                         sockets.dial(connection, address, false, is_retry, events);
                     }
-                    Effect::Send { connection, bytes } => {
-                        sockets.send(connection, Frame { head: bytes, payloads: Vec::new() })
-                    }
+                    Effect::Send { connection, bytes } => sockets.send(connection, Frame::from(bytes)),
                     Effect::Close { connection } => sockets.close(connection),
                 }
             }

@@ -138,6 +138,11 @@ impl LogWriter {
         self.open_file.take_if(|(open_name, _)| open_name == name);
     }
 
+    /// Returns whether [`LogWriter::take_write`] would return a write.
+    pub(crate) fn is_due(&self) -> bool {
+        !self.is_writing && !self.waiting.is_empty()
+    }
+
     /// Returns the next write, unless one is in progress. The caller must call [`LogWrite::execute`] and then
     /// [`LogWriter::written`].
     pub(crate) fn take_write(&mut self) -> Option<LogWrite> {

@@ -127,37 +127,35 @@ impl Responders {
     }
 
     /// Completes every request, calling `end` with its position and tag to build the completion. Completions for the
-    /// application's completion stream are appended to `stream` only if `is_due` accepts their position.
+    /// application's completion stream are appended to `stream`, unless `is_delivered` accepts their position.
     pub(crate) fn answer(
         self,
         stream: &mut Vec<Completion>,
-        is_due: impl Fn(usize) -> bool,
-        mut end: impl FnMut(usize, u64) -> Completion,
+        is_delivered: Option<impl Fn(usize) -> bool>,
+        end: impl Fn(usize, u64) -> Completion,
     ) {
         // Release the budget first, because a caller may propose again as soon as it receives its completion.
         drop(self.charges);
 
-        let is_due = |(_, position): &(u64, usize)| is_due(*position);
-        let mut answered = 0;
-        let mut tags = self.tags.into_iter();
-        let mut answers = Vec::with_capacity(self.others.len());
-        for position in self.others {
-            let before = tags.by_ref().take(position as usize - answered);
-            stream.extend(before.zip(answered..).filter(is_due).map(|(tag, position)| end(position, tag)));
-            answered = position as usize + 1;
-            let tag = tags.next().expect("there is a tag for each request");
-            answers.push(Some(end(position as usize, tag)));
+        let end = |position: usize| end(position, self.tags[position]);
+        if let Some(waiter) = self.waiter {
+            waiter.complete_all(self.others.iter().map(|position| Some(end(*position as usize))).collect());
         }
 
-        if let Some(waiter) = self.waiter {
-            waiter.complete_all(answers);
+        let mut start = 0;
+        for other in self.others.iter().map(|position| *position as usize).chain([self.tags.len()]) {
+            match &is_delivered {
+                // A run of known length is written in place, which is several times faster.
+                None => stream.extend((start..other).map(&end)),
+                Some(is_delivered) => stream.extend((start..other).filter(|at| !is_delivered(*at)).map(&end)),
+            }
+            start = other + 1;
         }
-        stream.extend(tags.zip(answered..).filter(is_due).map(|(tag, position)| end(position, tag)));
     }
 
     /// Completes every request with a copy of `end`.
     pub(crate) fn end(self, stream: &mut Vec<Completion>, end: &Completion) {
-        self.answer(stream, |_| true, |_, tag| end.clone().with_tag(tag));
+        self.answer(stream, None::<fn(usize) -> bool>, |_, tag| end.clone().with_tag(tag));
     }
 }
 
@@ -201,6 +199,8 @@ impl OpenEntry {
                 let share = (more as u64 * capacity as u64).div_ceil(more_bytes as u64).min(max_commands) as usize;
                 entry.commands.reserve(share, capacity);
                 entry.responders.tags.reserve(share);
+                // Most calls need only one entry.
+                entries.reserve_exact(usize::from(entries.is_empty()));
                 entries.push(entry);
             }
 
@@ -268,7 +268,7 @@ mod tests {
         let mut stream = Vec::new();
         let end =
             |position, tag| Completion::new(raft_proto::apply::Outcome::Applied, 10 + position as u64).with_tag(tag);
-        responders.answer(&mut stream, |_| true, end);
+        responders.answer(&mut stream, Some(|_| false), end);
         assert_eq!(
             stream.iter().map(|completion| (completion.tag, completion.revision)).collect::<Vec<_>>(),
             [(5, 10), (6, 12)]

@@ -253,7 +253,9 @@ impl EventLoop {
             return Ok(());
         }
 
-        let is_busy = is_urgent || self.sockets.is_busy() || !self.events.is_empty() || !self.inputs.is_empty();
+        // A write is due if this thread has taken the loop over from one that is busy in a callback.
+        let has_work = !self.events.is_empty() || !self.inputs.is_empty() || self.disk.log.is_due();
+        let is_busy = is_urgent || has_work || self.sockets.is_busy();
         self.has_polled = true;
         let result = self.poll_sockets(if is_busy { Time(0) } else { self.deadline() });
         self.shared.inbox.awake();
@@ -317,19 +319,18 @@ impl EventLoop {
 
     fn take_input(&mut self, input: Input) {
         match input {
-            Input::Propose { group, entries, retry } => {
+            Input::Propose { group, entries: open, retry } => {
                 let at = self.clock.now();
-                let commands = entries.iter().map(|entry| entry.responders.len()).sum();
+                let commands = open.iter().map(|entry| entry.responders.len()).sum();
                 self.local_requests += commands as u64;
                 if let Some(cell) = self.cells.get(&group) {
                     cell.counters.proposed(commands);
                 }
-                let entries = entries.into_iter().map(|OpenEntry { commands, responders, options }| {
-                    let CommandOptions { min_version, is_urgent } = options;
+                let mut entries = Vec::with_capacity(open.len());
+                for OpenEntry { commands, responders, options: CommandOptions { min_version, is_urgent } } in open {
                     let entry = NewEntry { min_version, is_urgent, ..NewEntry::commands(commands) };
-                    (self.open(Open::Entry { group, responders: Box::new(responders), at }), entry)
-                });
-                let entries = entries.collect();
+                    entries.push((self.open(Open::Entry { group, responders: Box::new(responders), at }), entry));
+                }
                 self.events.push(match retry {
                     RetryPolicy::Once => Event::Propose { group, entries, deadline: None },
                     RetryPolicy::Until(deadline) => Event::Propose { group, entries, deadline: Some(deadline) },
@@ -423,7 +424,9 @@ impl EventLoop {
         let mut take = |request_id| self.requests.remove_entry(request_id);
         let requests: Vec<_> = match &work {
             apply::Work::Apply { proposed, .. } => {
-                proposed.iter().filter_map(|entry| take(&entry.request_id)).collect()
+                let mut requests = Vec::with_capacity(proposed.len());
+                requests.extend(proposed.iter().filter_map(|entry| take(&entry.request_id)));
+                requests
             }
             apply::Work::Read { request_id, .. } => take(request_id).into_iter().collect(),
             _ => Vec::new(),

@@ -562,8 +562,8 @@ impl Recipient for Delivery<'_> {
         };
         assert_eq!(responders.len(), ends.entry().count as usize, "an entry must have one responder per command");
         let answered = self.outlet.answered_commands;
-        let is_due = |position| answered == 0 || !ends.is_among_first(position, answered);
-        responders.answer(&mut self.outlet.completions, is_due, |position, tag| ends.of(position, tag));
+        let is_delivered = (answered > 0).then_some(|position| ends.is_among_first(position, answered));
+        responders.answer(&mut self.outlet.completions, is_delivered, |position, tag| ends.of(position, tag));
         if self.outlet.completions.len() >= MANY_COMPLETIONS {
             self.outlet.deliver();
         }

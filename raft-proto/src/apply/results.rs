@@ -124,7 +124,7 @@ pub(super) struct SharedResults<'a> {
 
 impl SharedResults<'_> {
     /// Returns a command's outcome and result.
-    #[inline]
+    #[inline(always)]
     pub(super) fn of(&self, command: usize) -> (CommandOutcome, Bytes) {
         let place = self.places[command];
         let result = match place.range() {

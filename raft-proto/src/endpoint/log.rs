@@ -4,6 +4,7 @@
 //! This module maps record numbers to the things that are waiting for them: Raft write IDs, bootstrap entries and
 //! snapshots.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -57,8 +58,8 @@ pub(super) enum ReadPurpose {
 pub(super) struct Durable {
     /// Groups whose bootstrap entry is durable.
     pub(super) bootstrapped: Vec<GroupId>,
-    /// The last durable write ID of each Raft instance.
-    pub(super) write_ids: BTreeMap<GroupId, WriteId>,
+    /// The last durable write ID of each Raft instance, in the order of the groups.
+    pub(super) write_ids: Vec<(GroupId, WriteId)>,
     /// Groups whose local snapshot is now recorded in the log.
     pub(super) snapshots: Vec<GroupId>,
 }
@@ -296,10 +297,10 @@ impl Log {
         let is_durable = |(record, _): &mut (RecordNumber, GroupId)| *record <= through;
         let bootstrapped = self.bootstrapping.extract_if(.., is_durable).map(|(_, group)| group).collect();
         let snapshots = self.snapshots.extract_if(.., is_durable).map(|(_, group)| group).collect();
-        let mut write_ids = BTreeMap::new();
-        while let Some((_, group, write_id)) = self.write_ids.pop_front_if(|(record, ..)| *record <= through) {
-            write_ids.insert(group, write_id);
-        }
+        let count = self.write_ids.partition_point(|(record, ..)| *record <= through);
+        let mut write_ids = Vec::from_iter(self.write_ids.drain(..count).map(|(_, group, write_id)| (group, write_id)));
+        write_ids.sort_unstable_by_key(|&(group, write_id)| (group, Reverse(write_id)));
+        write_ids.dedup_by_key(|(group, _)| *group);
         self.write_ids.trim();
         Durable { bootstrapped, write_ids, snapshots }
     }

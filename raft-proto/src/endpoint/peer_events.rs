@@ -165,7 +165,7 @@ impl Endpoint {
     /// iteration.
     fn on_connection_events(&mut self, now: Time, id: ConnectionId, events: Vec<ConnectionEvent>) -> bool {
         let mut is_settled = !events.is_empty();
-        let sender = self.shared.peers.peer_at(id).cloned();
+        let sender = self.shared.peers.shared_peer_at(id);
         for event in events {
             match event {
                 ConnectionEvent::Message { group, message } => {
@@ -553,7 +553,7 @@ impl Endpoint {
         };
 
         let is_acknowledgement = matches!(message, Message::AppendReply { .. });
-        let answers = cx.common.run(|raft| {
+        let mut answers = cx.common.run(|raft| {
             raft.receive(now, from, message);
             let answers = raft.take_effects();
             let is_answer = |effect: &raft::Effect| matches!(effect, raft::Effect::Send { .. });
@@ -563,11 +563,12 @@ impl Endpoint {
 
         let is_settled = answers.as_ref().is_some_and(Vec::is_empty);
         let has_failed = answers.is_none();
-        for answer in answers.into_iter().flatten() {
+        for answer in answers.iter_mut().flat_map(|answers| answers.drain(..)) {
             if let raft::Effect::Send { to, message } = answer {
                 cx.send(to, &PeerMessage::Raft(message));
             }
         }
+        cx.common.run(|raft| raft.reuse_effects(answers.unwrap_or_default()));
 
         self.groups.update_raft_timer(id);
         if is_acknowledgement {

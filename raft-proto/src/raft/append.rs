@@ -77,13 +77,13 @@ impl Replica {
     /// before the end of the log does not remove anything (§5.3; Figure 2, AppendEntries receiver 3).
     fn append_missing(&mut self, mut entries: Vec<Entry>) {
         let held = entries.iter().take_while(|entry| self.log.holds(entry.position())).count();
-        let missing = entries.split_off(held);
-        if let Some(first) = missing.first() {
+        entries.drain(..held);
+        if let Some(first) = entries.first() {
             if first.index <= self.log.last().index {
                 self.truncate(first);
             }
             if self.has_capacity {
-                self.append(missing);
+                self.append(entries);
             }
         }
     }

@@ -7,6 +7,8 @@
 
 use std::collections::VecDeque;
 
+use smallvec::SmallVec;
+
 use crate::types::{Index, Message, ServerId};
 
 /// The sequence number of a disk record within one Raft instance. Increases by one with each record.
@@ -109,10 +111,11 @@ impl Durability {
     /// Marks every record up to `write_id` as durable, and returns the messages that can now be sent.
     ///
     /// Acknowledgments to the same leader in the same term are coalesced, because the last one supersedes the others.
-    pub(super) fn persisted(&mut self, write_id: WriteId) -> Vec<(ServerId, Message)> {
+    pub(super) fn persisted(&mut self, write_id: WriteId) -> SmallVec<[(ServerId, Message); 1]> {
         assert!(write_id <= self.issued, "the disk completed a record that does not exist: {write_id:?}");
+        let mut released = SmallVec::<[(ServerId, Message); 1]>::new();
         if write_id <= self.persisted {
-            return Vec::new();
+            return released;
         }
 
         self.persisted = write_id;
@@ -121,11 +124,10 @@ impl Durability {
             self.appends.pop_front();
         }
 
-        let mut released: Vec<(ServerId, Message)> = Vec::new();
-        let mut waiting = VecDeque::new();
-        for (held, to, message) in self.held.drain(..) {
+        for _ in 0..self.held.len() {
+            let Some((held, to, message)) = self.held.pop_front() else { break };
             if held > write_id {
-                waiting.push_back((held, to, message));
+                self.held.push_back((held, to, message));
             } else if let Some(last) =
                 released.last_mut().filter(|(earlier, last)| *earlier == to && covers(&message, last))
             {
@@ -134,8 +136,6 @@ impl Durability {
                 released.push((to, message));
             }
         }
-
-        self.held = waiting;
         released
     }
 
@@ -208,7 +208,7 @@ mod tests {
         let second = disk.record_append(6);
         assert_eq!(disk.hold(disk.write_id_of(6), ServerId(1), acknowledgement(2, 6)), None);
         assert_eq!(disk.write_id_of(2), first);
-        assert_eq!(disk.persisted(second), vec![(ServerId(1), acknowledgement(2, 6))]);
+        assert_eq!(disk.persisted(second)[..], [(ServerId(1), acknowledgement(2, 6))]);
     }
 
     #[test]
@@ -234,7 +234,7 @@ mod tests {
         }
         assert_eq!(disk.hold(write_id, ServerId(2), refusal), None);
         assert_eq!(
-            disk.persisted(write_id),
+            disk.persisted(write_id)[..],
             messages,
             "distinct recipients and messages are all kept, without duplicates"
         );
@@ -265,6 +265,6 @@ mod tests {
         let write_id = disk.record_hard_state();
         let reply = Message::VoteReply { term: 4, granted: false, clock: WallTime::UNKNOWN };
         assert_eq!(disk.hold(WriteId(0), ServerId(2), reply.clone()), None);
-        assert_eq!(disk.persisted(write_id), vec![(ServerId(2), reply)]);
+        assert_eq!(disk.persisted(write_id)[..], [(ServerId(2), reply)]);
     }
 }

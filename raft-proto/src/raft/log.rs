@@ -18,6 +18,8 @@ pub(super) struct Log {
     base: Position,
     /// First index and term of each run of equal terms after `base`. Both are strictly increasing.
     runs: VecDeque<(Index, Term)>,
+    /// A copy of the last run, which almost every lookup needs. Without runs, it is the base.
+    last_run: (Index, Term),
     /// The last index; `base.index` if every entry is forgotten.
     last: Index,
     /// The log time of the last entry.
@@ -51,6 +53,7 @@ impl Log {
         let cache_bytes = tail.iter().map(Entry::cost_bytes).sum();
         Self {
             base,
+            last_run: runs.last().copied().unwrap_or((base.index, base.term)),
             runs: runs.into(),
             last,
             last_log_time,
@@ -74,7 +77,12 @@ impl Log {
 
     /// Index and term of the last entry, even if it has been forgotten.
     pub(super) fn last(&self) -> Position {
-        Position { index: self.last, term: self.runs.back().map_or(self.base.term, |&(_, term)| term) }
+        Position { index: self.last, term: self.last_run.1 }
+    }
+
+    /// Must follow every change of `runs` or `base`.
+    fn note_last_run(&mut self) {
+        self.last_run = self.runs.back().copied().unwrap_or((self.base.index, self.base.term));
     }
 
     pub(super) fn last_log_time(&self) -> LogTime {
@@ -93,6 +101,9 @@ impl Log {
         }
         if index > self.last {
             return None;
+        }
+        if index >= self.last_run.0 {
+            return Some(self.last_run.1);
         }
         let run = self.runs.partition_point(|&(first, _)| first <= index).checked_sub(1)?;
         Some(self.runs[run].1)
@@ -133,6 +144,7 @@ impl Log {
 
             if self.runs.is_empty() || entry.term > last.term {
                 self.runs.push_back((entry.index, entry.term));
+                self.note_last_run();
             }
             let skipped = entry.last_revision - self.last_revision - Revision::from(entry.count);
             if skipped > 0 {
@@ -157,6 +169,7 @@ impl Log {
         while self.runs.back().is_some_and(|&(first, _)| first >= from) {
             self.runs.pop_back();
         }
+        self.note_last_run();
         while self.cache.back().is_some_and(|entry| entry.index >= from) {
             let freed = self.cache.pop_back().map_or(0, |entry| entry.cost_bytes());
             self.cache_bytes -= freed;
@@ -188,6 +201,7 @@ impl Log {
         }
 
         self.base = to;
+        self.note_last_run();
         self.evict_while(|log| log.cache.front().is_some_and(|entry| entry.index <= to.index));
     }
 

@@ -450,6 +450,12 @@ impl Raft {
         }
     }
 
+    /// Frees the spare capacity that only a busy group needs.
+    pub fn release_buffers(&mut self) {
+        self.replica.effects.shrink_to_fit();
+        self.replica.durability.held.shrink_to_fit();
+    }
+
     // ---- access to the leader state, borrowed once per event ----
 
     /// Mutably borrows the leader state and the replica, if this server is the leader.

@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use smallvec::SmallVec;
+
 use crate::types::{Configuration, ServerId};
 
 /// Whether the servers that satisfy `agrees` form a quorum.
@@ -21,7 +23,7 @@ pub(super) fn agreed_value(configuration: &Configuration, reached: impl Fn(Serve
     incoming.min(majority_value(configuration.outgoing_voters.iter().map(|&id| reached(id)).collect()))
 }
 
-fn majority_value(mut values: Vec<u64>) -> u64 {
+fn majority_value(mut values: SmallVec<[u64; 7]>) -> u64 {
     values.sort_unstable_by_key(|&value| Reverse(value));
     values.get(values.len() / 2).copied().unwrap_or(0)
 }

@@ -59,6 +59,9 @@ impl Leader {
     /// Performs the second step if it is due, or removes a successor that has disappeared while its predecessor has
     /// returned.
     pub(super) fn advance_replacement(&mut self, replica: &mut Replica, now: Time) {
+        if replica.configuration().members.iter().all(|member| member.role != MemberRole::Learner) {
+            return;
+        }
         let configuration = replica.configuration().clone();
         if configuration.change.is_some() || self.transfer.is_some() || self.check_ready(replica).is_err() {
             return;

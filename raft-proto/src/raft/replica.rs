@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use super::clocks::Clocks;
 use super::durability::{Durability, WriteId};
 use super::effect::{Effect, Persist};
@@ -40,7 +42,7 @@ pub(super) struct Replica {
     /// The number of times that the log has been truncated.
     pub(super) truncations: u64,
     /// Configurations with their log indexes. The last one is in effect (§6).
-    pub(super) configurations: Vec<(Index, Arc<Configuration>)>,
+    pub(super) configurations: SmallVec<[(Index, Arc<Configuration>); 2]>,
     /// The log time last reported by a leader, paired with the local monotonic time of the report.
     pub(super) group_time: (LogTime, Time),
     /// The term whose leader `group_time` comes from.
@@ -154,7 +156,7 @@ impl Replica {
 
         self.truncations += 1;
         self.damaged.split_off(&from);
-        self.configurations.retain(|&(at, _)| at < from);
+        self.configurations.retain(|(at, _)| *at < from);
         assert!(!self.configurations.is_empty(), "the first configuration is committed from the start");
 
         let write_id = self.durability.record_truncation(from);

@@ -3,6 +3,8 @@
 //!
 //! See `progress.rs` for the per-peer states (probe, replicate, snapshot).
 
+use smallvec::SmallVec;
+
 use super::progress::{Capacity, Progress};
 use super::replica::Replica;
 use super::{Effect, Leader, Raft, StepDown};
@@ -11,7 +13,9 @@ use crate::types::{AppendOutcome, Entry, Index, Message, Position, ServerId, Ter
 impl Leader {
     /// Sends each peer its missing entries, as far as capacity allows.
     pub(super) fn replicate(&mut self, replica: &mut Replica, now: Time) {
-        let peers: Vec<_> = self.peers.keys().copied().collect();
+        let last = replica.log.last().index;
+        let due = self.peers.iter().filter(|(_, peer)| peer.is_probing() || peer.next <= last);
+        let peers: SmallVec<[ServerId; 6]> = due.map(|(&id, _)| id).collect();
         for to in peers {
             while self.send_append(replica, now, to) {}
         }

@@ -221,7 +221,8 @@ impl Replica {
         let write_id = self.durability.record_snapshot(self.commit, position.index);
 
         self.log.reset(position, meta.log_time, meta.last_revision);
-        self.configurations = vec![(meta.configuration_index, Arc::new((*meta.configuration).clone()))];
+        self.configurations.clear();
+        self.configurations.push((meta.configuration_index, Arc::new((*meta.configuration).clone())));
         self.commit = position.index;
         self.compacted = position.index;
         self.truncations += 1;

@@ -190,8 +190,6 @@ pub enum StorageEvent {
         number: WriteNumber,
         /// The last record in it.
         through: RecordNumber,
-        /// The groups whose durable index may have changed, each with its current [`super::Storage::durable_index`].
-        groups: Vec<(GroupId, Index)>,
     },
     /// The result of [`super::Storage::read_entries`].
     EntriesRead {

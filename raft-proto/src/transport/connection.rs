@@ -8,6 +8,7 @@
 //! or not the peer is known, and every operation in progress has a deadline.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -112,7 +113,7 @@ pub struct Connection {
     is_dialed: bool,
     state: State,
     /// The peer, after the handshake.
-    peer: Option<Peer>,
+    peer: Option<Arc<Peer>>,
     decoder: FrameDecoder,
     reassembly: Reassembly,
     outbox: Outbox,
@@ -178,7 +179,12 @@ impl Connection {
 
     /// Returns the peer once the handshake has completed, even if the connection has since closed.
     pub fn peer(&self) -> Option<&Peer> {
-        self.peer.as_ref()
+        self.peer.as_deref()
+    }
+
+    /// Like [`Connection::peer`], without borrowing the connection.
+    pub fn shared_peer(&self) -> Option<Arc<Peer>> {
+        self.peer.clone()
     }
 
     /// Changes [`ConnectionLimits::connection_bytes`] without dropping queued messages.
@@ -389,7 +395,7 @@ impl Connection {
                 match &step.event {
                     Some(ConnectionEvent::Established(peer)) => {
                         self.state = State::Open;
-                        self.peer = Some(peer.clone());
+                        self.peer = Some(Arc::new(peer.clone()));
                     }
                     Some(ConnectionEvent::Recoveries { .. }) | None => {}
                     Some(_) => self.close(),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::error::Violation;
-use super::frame::{Frame, FrameDraft, HEADER_BYTES, MAX_FRAME_BYTES, ReceivedFrame, read_metadata};
+use super::frame::{Frame, FrameDraft, HEADER_BYTES, MAX_FRAME_BYTES, Payloads, ReceivedFrame, read_metadata};
 use super::kind::FrameKind;
 use super::message::Encoded;
 use crate::types::GroupId;
@@ -80,7 +80,7 @@ impl Fragmenter {
         }
 
         let length = missing;
-        let mut payloads = Vec::new();
+        let mut payloads = Payloads::new();
         let mut crc = 0;
         while missing > 0 {
             let piece = self.rest.front_mut().expect("the pieces add up to the message length");

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use smallvec::SmallVec;
 
 use super::error::Violation;
 use super::kind::FrameKind;
@@ -40,7 +41,17 @@ pub struct Frame {
     /// Header and metadata.
     pub head: Bytes,
     /// The payload, in order. Entries are never copied through a serializer.
-    pub payloads: Vec<Bytes>,
+    pub payloads: Payloads,
+}
+
+/// The pieces of a payload. There is rarely more than one.
+pub(super) type Payloads = SmallVec<[Bytes; 1]>;
+
+impl From<Bytes> for Frame {
+    /// Wraps bytes that are sent as they are.
+    fn from(head: Bytes) -> Self {
+        Self { head, payloads: Payloads::new() }
+    }
 }
 
 impl Frame {
@@ -82,7 +93,7 @@ pub(super) struct FrameDraft {
 }
 
 impl FrameDraft {
-    /// Encodes the metadata. `capacity_bytes` is an estimate of its length.
+    /// Encodes the metadata. `capacity_bytes` is an estimate of its length. An exact one saves an allocation.
     pub(super) fn with<T: Serialize>(metadata: &T, capacity_bytes: usize) -> Self {
         let mut head = Vec::with_capacity(HEADER_BYTES + capacity_bytes);
         head.resize(HEADER_BYTES, 0);
@@ -98,7 +109,7 @@ impl FrameDraft {
     ///
     /// # Panics
     /// If the frame exceeds [`MAX_FRAME_BYTES`]. The caller must fragment such a message.
-    pub(super) fn finish(self, kind: FrameKind, group: GroupId, payloads: Vec<Bytes>) -> Frame {
+    pub(super) fn finish(self, kind: FrameKind, group: GroupId, payloads: Payloads) -> Frame {
         let Self { mut head } = self;
         let payload_length: usize = payloads.iter().map(Bytes::len).sum();
         assert!(head.len() + payload_length <= MAX_FRAME_BYTES, "a frame holds at most {MAX_FRAME_BYTES} bytes");
@@ -259,7 +270,7 @@ fn verified(header: Header, bytes: Bytes, is_shared: bool) -> Result<ReceivedFra
 
 /// Builds a handshake frame, which has no group and no payload.
 pub(super) fn handshake_frame<T: Serialize>(kind: FrameKind, metadata: &T) -> Frame {
-    FrameDraft::with(metadata, 192).finish(kind, GroupId(0), Vec::new())
+    FrameDraft::with(metadata, 192).finish(kind, GroupId(0), Payloads::new())
 }
 
 /// Decodes the metadata of a frame.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::Violation;
 use super::forward::{self, ForwardAnswer, ForwardId, ForwardRow};
-use super::frame::{Frame, FrameDecoder, FrameDraft, MAX_FRAME_BYTES, check_length, read_metadata};
+use super::frame::{Frame, FrameDecoder, FrameDraft, MAX_FRAME_BYTES, Payloads, check_length, read_metadata};
 use super::heartbeats::{HeartbeatReplyRow, HeartbeatRow, ROW_BYTES, ServerHeartbeat};
 use super::kind::FrameKind;
 use super::placement::{Invitation, InvitationAnswer, Presence};
@@ -401,7 +401,7 @@ impl EntryRow {
 pub(super) struct Encoded {
     pub(super) kind: FrameKind,
     pub(super) draft: FrameDraft,
-    pub(super) payloads: Vec<Bytes>,
+    pub(super) payloads: Payloads,
 }
 
 impl PeerMessage {
@@ -483,7 +483,7 @@ impl PeerMessage {
         let kind = self.kind();
         let encoded = |draft, payloads| Encoded { kind, draft, payloads };
         macro_rules! plain {
-            ($($field:expr),*) => { encoded(FrameDraft::with(&($($field,)*), 64), Vec::new()) };
+            ($($field:expr),*) => { encoded(FrameDraft::with(&($($field,)*), 64), Payloads::new()) };
         }
 
         match self {
@@ -506,7 +506,7 @@ impl PeerMessage {
                             SentOutcome::Conflict { previous, hint, last }
                         }
                     };
-                    plain!(term, number, outcome)
+                    encoded(FrameDraft::with(&(term, number, outcome), 28), Payloads::new())
                 }
                 Message::Heartbeat { .. } | Message::HeartbeatReply { .. } => {
                     panic!("heartbeats are only sent as rows")
@@ -515,8 +515,10 @@ impl PeerMessage {
                 Message::TimeoutNow { term } => plain!(term),
                 Message::Removed { index } => plain!(index),
             },
-            Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Vec::new()),
-            Self::HeartbeatReplies(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Vec::new()),
+            Self::Heartbeats(rows) => encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Payloads::new()),
+            Self::HeartbeatReplies(rows) => {
+                encoded(FrameDraft::with(rows, 8 + ROW_BYTES * rows.len()), Payloads::new())
+            }
             Self::ServerHeartbeat(heartbeat) => plain!(heartbeat),
             Self::Revocations(decisions) => plain!(decisions),
             Self::Invitation(invitation) => plain!(invitation),
@@ -554,7 +556,7 @@ impl PeerMessage {
                 encoded(FrameDraft::with(&fields, 512), payloads)
             }
             Self::SnapshotChunk { position, offset, crc, bytes } => {
-                let payloads = if bytes.is_empty() { Vec::new() } else { vec![bytes.clone()] };
+                let payloads = gather(std::slice::from_ref(bytes), |bytes| bytes);
                 encoded(FrameDraft::with(&(position, offset, crc), 32), payloads)
             }
             Self::SnapshotProgress { term, number, position, written_bytes, is_installed } => {
@@ -751,9 +753,9 @@ fn bootstrap_entry_row(entry: &Entry) -> EntryRow {
 
 /// Collects the payloads into a small number of buffers. Large payloads are shared, and runs of small ones are
 /// coalesced.
-fn gather<T>(items: &[T], payload: impl Fn(&T) -> &Bytes) -> Vec<Bytes> {
+fn gather<T>(items: &[T], payload: impl Fn(&T) -> &Bytes) -> Payloads {
     let is_small = |item: &T| payload(item).len() < SMALL_PAYLOAD_BYTES;
-    let mut pieces = Vec::new();
+    let mut pieces = Payloads::new();
     for run in items.chunk_by(|left, right| is_small(left) && is_small(right)) {
         let piece = match run {
             [one] => payload(one).clone(),

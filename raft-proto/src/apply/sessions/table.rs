@@ -296,7 +296,8 @@ impl Session {
     /// Returns the position of `sequence` in `applied`, or its insertion point as an error.
     fn find(&self, sequence: u64) -> Result<usize, usize> {
         match self.applied.back() {
-            Some(&(last, _)) if last >= sequence => self.applied.binary_search_by_key(&sequence, |&(it, _)| it),
+            Some(&(last, _)) if last == sequence => Ok(self.applied.len() - 1),
+            Some(&(last, _)) if last > sequence => self.applied.binary_search_by_key(&sequence, |&(it, _)| it),
             _ => Err(self.applied.len()),
         }
     }

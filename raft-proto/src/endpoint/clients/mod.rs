@@ -194,7 +194,7 @@ impl Clients {
     /// Sends a connection's buffered output.
     fn send(&mut self, now: Time, id: ConnectionId, effects: &mut Vec<Effect>) {
         if let Some(head) = self.change(id, |connection| connection.take_output(now)).flatten() {
-            effects.push(Effect::Send { connection: id, frame: Frame { head, payloads: Vec::new() } });
+            effects.push(Effect::Send { connection: id, frame: Frame::from(head) });
             self.sweep_by(now + SWEEP_INTERVAL);
         }
     }

@@ -447,8 +447,7 @@ impl Group {
             }
         }
 
-        // An idle group would only waste the memory.
-        if let Some(bootstrapped) = cx.common.bootstrapped.as_mut().filter(|_| self.awaits_full_pass()) {
+        if let Some(bootstrapped) = &mut cx.common.bootstrapped {
             bootstrapped.raft.reuse_effects(effects);
         }
     }

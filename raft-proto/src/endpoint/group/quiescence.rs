@@ -83,6 +83,9 @@ impl Quiescence {
             quiescent.until = quiescent.until.min(cx.now + CLOCK_CHECK_INTERVAL);
         }
 
+        if self.quiescent.is_some() {
+            cx.common.run(Raft::release_buffers);
+        }
         for to in announced_before.into_iter().filter(|to| !self.announced_to.contains(to)) {
             cx.peers.withdraw(to, cx.common.id);
         }

@@ -19,6 +19,7 @@ pub(super) mod validation;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -272,6 +273,11 @@ impl Peers {
     /// Returns the peer on this connection, once the handshake has completed.
     pub(super) fn peer_at(&self, connection: ConnectionId) -> Option<&Peer> {
         self.streams.get(&connection)?.peer()
+    }
+
+    /// Like [`Peers::peer_at`], for a caller that goes on to change the connections.
+    pub(super) fn shared_peer_at(&self, connection: ConnectionId) -> Option<Arc<Peer>> {
+        self.streams.get(&connection)?.connection.as_ref()?.shared_peer()
     }
 
     /// Returns the server whose address this connection was dialed to, even if another server has responded.

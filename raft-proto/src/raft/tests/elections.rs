@@ -35,7 +35,7 @@ fn a_non_voter_that_loses_its_leader_reports_none() {
     let learner = cluster.raft(3);
     let mut configuration = (**learner.configuration()).clone();
     configuration.members[2].role = MemberRole::Learner;
-    learner.replica.configurations = vec![(1, configuration.into())];
+    learner.replica.configurations = vec![(1, configuration.into())].into();
     assert_eq!(learner.leader(), Some(ServerId(1)));
 
     cluster.isolate(3);

@@ -105,6 +105,34 @@ pub(crate) struct Frame {
     pub(crate) body: Vec<u8>,
 }
 
+/// The encoded control area of a batch.
+#[derive(Default)]
+pub(crate) struct ControlArea(Vec<u8>);
+
+impl ControlArea {
+    /// Adds a record that follows `rows_before` rows. `encode` must append its body.
+    pub(crate) fn push(&mut self, rows_before: u32, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.0.reserve(64);
+        self.0.put_u32_le(rows_before);
+        self.0.put_u32_le(0);
+        let start = self.0.len();
+        encode(&mut self.0);
+
+        let body_bytes = length(self.0.len() - start).to_le_bytes();
+        self.0[start - body_bytes.len()..start].copy_from_slice(&body_bytes);
+    }
+
+    /// The length in bytes.
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Removes the records that were added since the area had this length.
+    pub(crate) fn truncate(&mut self, bytes: usize) {
+        self.0.truncate(bytes);
+    }
+}
+
 /// Returns the total size of a batch, given the size of its rows and control area and the size of its payloads.
 pub(crate) const fn batch_bytes(records_bytes: usize, payload_bytes: usize) -> u64 {
     let copy_bytes = (copy_sectors(records_bytes) * SECTOR_BYTES) as u64;
@@ -175,10 +203,9 @@ impl BatchDraft {
     pub(crate) fn new<'a>(
         head: &BatchHead,
         entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
-        frames: &[Frame],
+        control: &ControlArea,
     ) -> Self {
-        let max_rows = entries.size_hint().1.unwrap_or(0);
-        let control_bytes: usize = frames.iter().map(|frame| FRAME_BYTES + frame.body.len()).sum();
+        let (max_rows, control_bytes) = (entries.size_hint().1.unwrap_or(0), control.len());
         let mut tables = Vec::with_capacity(HEADER_BYTES + max_rows * ROW_BYTES + control_bytes);
         tables.resize(HEADER_BYTES, 0);
 
@@ -187,11 +214,7 @@ impl BatchDraft {
             tables.put_slice(&encode_row(group, entry, is_moved));
             payloads.push(entry.payload.clone());
         }
-        for frame in frames {
-            tables.put_u32_le(frame.rows_before);
-            tables.put_u32_le(length(frame.body.len()));
-            tables.put_slice(&frame.body);
-        }
+        tables.put_slice(&control.0);
         let payload_bytes = payloads.iter().map(Bytes::len).sum();
 
         let (header, records) = tables.split_at_mut(HEADER_BYTES);
@@ -258,7 +281,11 @@ pub(crate) fn encode<'a>(
     entries: impl Iterator<Item = (GroupId, &'a Entry, bool)>,
     frames: &[Frame],
 ) -> Vec<u8> {
-    LogData::new(BatchDraft::new(head, entries, frames)).to_vec()
+    let mut control = ControlArea::default();
+    for frame in frames {
+        control.push(frame.rows_before, |area| area.put_slice(&frame.body));
+    }
+    LogData::new(BatchDraft::new(head, entries, &control)).to_vec()
 }
 
 fn length(bytes: usize) -> u32 {

@@ -3,7 +3,7 @@
 use crate::storage::format::record::{Control, StoredEntry};
 use crate::storage::read::locations::Location;
 use crate::storage::{Record, RecordNumber, Storage};
-use crate::types::{Entry, Format, GroupId};
+use crate::types::{Entry, Format, GroupId, Index};
 
 /// A record that has not been included in a write yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -11,6 +11,11 @@ pub(crate) enum Pending {
     Entry {
         group: GroupId,
         entry: Entry,
+    },
+    /// A [`Control::Commit`], which accompanies most entries.
+    Commit {
+        group: GroupId,
+        index: Index,
     },
     /// Boxed because some control records are large and most queue elements are entries.
     Control(Box<Control>),
@@ -27,10 +32,8 @@ impl Pending {
     pub(crate) fn cost_bytes(&self) -> usize {
         match self {
             Self::Entry { entry, .. } | Self::Moved { entry, .. } => entry.cost_bytes(),
-            Self::Control(control) => match **control {
-                Control::Snapshot { .. } => 1024,
-                _ => 64,
-            },
+            Self::Control(control) if matches!(**control, Control::Snapshot { .. }) => 1024,
+            Self::Control(_) | Self::Commit { .. } => 64,
         }
     }
 
@@ -39,7 +42,7 @@ impl Pending {
         match self {
             Self::Entry { group, entry } => Some((*group, entry, false)),
             Self::Moved { group, entry, .. } => Some((*group, entry, true)),
-            Self::Control(_) => None,
+            Self::Control(_) | Self::Commit { .. } => None,
         }
     }
 }
@@ -56,7 +59,11 @@ impl Storage {
             Record::Entries { group, entries } => return self.append_entries(group, entries),
             Record::HardState { group, state } => Control::HardState { group, state },
             Record::Truncate { group, from } => Control::Truncate { group, from },
-            Record::Commit { group, index } => Control::Commit { group, index },
+            Record::Commit { group, index } => {
+                self.last_record.0 += 1;
+                self.push_pending(Pending::Commit { group, index });
+                return self.last_record;
+            }
             Record::Lineage { group, lineage } => Control::Lineage { group, lineage },
             Record::Snapshot { group, meta, bootstrap_entry, lineage } => {
                 Control::Snapshot { group, meta, bootstrap_entry: StoredEntry::from(&bootstrap_entry), lineage }

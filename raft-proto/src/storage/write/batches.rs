@@ -3,11 +3,9 @@
 //! A write counts as durable only when all earlier writes are durable. Writes are therefore reported in submission
 //! order, regardless of the order in which the disk completes them.
 
-use std::collections::BTreeSet;
-
 use super::append::Pending;
 use crate::codec;
-use crate::storage::format::batch::{self, BatchDraft, BatchHead, BatchKind, Frame};
+use crate::storage::format::batch::{self, BatchDraft, BatchHead, BatchKind, ControlArea};
 use crate::storage::format::names::{SnapshotKey, segment_name};
 use crate::storage::format::record::Control;
 use crate::storage::format::segment::{BLOCK_BYTES, SegmentId};
@@ -28,8 +26,8 @@ pub(crate) struct WriteInFlight {
     through: RecordNumber,
     /// Its end offset in the segment.
     end: u64,
-    /// The groups whose durable index may change with it.
-    groups: BTreeSet<GroupId>,
+    /// The groups whose durable index may change with it. A group may be listed more than once.
+    groups: Vec<GroupId>,
     moved: Vec<Move>,
     /// The snapshot marks in it.
     marks: Vec<(GroupId, SnapshotKey)>,
@@ -54,7 +52,7 @@ struct Move {
 pub(crate) struct Plan {
     /// The number of records, counted from the front of the pending queue.
     pub(crate) records: usize,
-    pub(crate) frames: Vec<Frame>,
+    pub(crate) control: ControlArea,
     /// The length of the batch in bytes.
     pub(crate) total_bytes: u64,
 }
@@ -62,7 +60,7 @@ pub(crate) struct Plan {
 impl Plan {
     /// Plans an empty write, which only records the synced position.
     pub(crate) fn watermark() -> Self {
-        Self { records: 0, frames: Vec::new(), total_bytes: batch::MIN_BYTES }
+        Self { records: 0, control: ControlArea::default(), total_bytes: batch::MIN_BYTES }
     }
 }
 
@@ -125,7 +123,7 @@ impl Storage {
             Pending::Control(control) => {
                 matches!(**control, Control::Snapshot { .. } | Control::Tombstone { .. } | Control::Discard { .. })
             }
-            Pending::Entry { .. } | Pending::Moved { .. } => false,
+            Pending::Entry { .. } | Pending::Commit { .. } | Pending::Moved { .. } => false,
         };
         let is_server = self.is_ready && !self.writes_all_pending;
         is_server && !self.rotation.has_spare_bytes() && !self.pending.iter().any(is_mark)
@@ -169,25 +167,25 @@ impl Storage {
     /// Selects as many pending records as fit in a write of `capacity_bytes`, but at least one.
     pub(in crate::storage) fn plan(&self, capacity_bytes: u64) -> Plan {
         let mut plan = Plan::watermark();
-        let (mut rows, mut records_bytes, mut payload_bytes) = (0, 0, 0);
+        let (mut rows, mut payload_bytes) = (0, 0);
 
         for pending in &self.pending {
-            let frame = match pending {
-                Pending::Control(control) => Some(codec::encode(&**control)),
-                Pending::Entry { .. } | Pending::Moved { .. } => None,
-            };
-            records_bytes += frame.as_ref().map_or(batch::ROW_BYTES, |body| batch::FRAME_BYTES + body.len());
-            payload_bytes += pending.row().map_or(0, |(_, entry, _)| entry.payload.len());
+            let control_bytes = plan.control.len();
+            let mut add = |control: &Control| plan.control.push(rows, |area| codec::encode_into(control, area));
+            match *pending {
+                Pending::Control(ref control) => add(control),
+                Pending::Commit { group, index } => add(&Control::Commit { group, index }),
+                Pending::Entry { ref entry, .. } | Pending::Moved { ref entry, .. } => {
+                    (rows, payload_bytes) = (rows + 1, payload_bytes + entry.payload.len());
+                }
+            }
+            let records_bytes = rows as usize * batch::ROW_BYTES + plan.control.len();
             let total_bytes = batch::batch_bytes(records_bytes, payload_bytes);
 
             let is_too_large = records_bytes + payload_bytes > self.options.batch_bytes || total_bytes > capacity_bytes;
             if plan.records > 0 && is_too_large && !self.writes_all_pending {
+                plan.control.truncate(control_bytes);
                 break;
-            }
-
-            match frame {
-                Some(body) => plan.frames.push(Frame { rows_before: rows, body }),
-                None => rows += 1,
             }
             (plan.records, plan.total_bytes) = (plan.records + 1, total_bytes);
         }
@@ -206,7 +204,7 @@ impl Storage {
         let head = self.next_head(BatchKind::Records, self.active.id);
         let total_bytes = plan.total_bytes;
         let rows = self.pending.range(..plan.records).filter_map(Pending::row);
-        let batch = BatchDraft::new(&head, rows, &plan.frames);
+        let batch = BatchDraft::new(&head, rows, &plan.control);
         assert_eq!(batch.total_bytes, total_bytes, "the batch does not have the planned length");
 
         let offset = self.active.offset;
@@ -223,7 +221,7 @@ impl Storage {
             number: self.last_write,
             through: self.last_submitted_record,
             end: self.active.offset,
-            groups: BTreeSet::new(),
+            groups: Vec::new(),
             moved: Vec::new(),
             marks: Vec::new(),
             deleted: Vec::new(),
@@ -287,7 +285,7 @@ impl Storage {
         if let Some(run) = run {
             location.row += run.count;
             write.through.0 += u64::from(run.count);
-            write.groups.insert(group);
+            write.groups.push(group);
             self.groups.get_or_default(group).locations.push(run, &mut self.live);
         }
         count
@@ -297,6 +295,11 @@ impl Storage {
     fn apply(&mut self, record: &Pending, location: &mut Location, write: &mut WriteInFlight) {
         match record {
             Pending::Entry { .. } => unreachable!("entries are handled by `apply_entries`"),
+            &Pending::Commit { group, index } => {
+                write.through.0 += 1;
+                let applied = self.state.apply(&Control::Commit { group, index });
+                assert!(applied.is_ok(), "the commit index of group {group} is inconsistent with the log");
+            }
             Pending::Moved { group, entry, from } => {
                 write.moved.push(Move {
                     group: *group,
@@ -315,11 +318,11 @@ impl Storage {
                     Ok(LogChange::None) => {}
                     Ok(LogChange::Truncated { group, from }) => {
                         self.drop_entries(group, from);
-                        write.groups.insert(group);
+                        write.groups.push(group);
                     }
                     // The entries before the mark stay readable until the endpoint calls `compact`.
                     Ok(LogChange::Marked { group, .. }) => {
-                        write.groups.insert(group);
+                        write.groups.push(group);
                     }
                     Ok(LogChange::Deleted { group, .. }) => {
                         self.drop_entries(group, 0);
@@ -327,7 +330,7 @@ impl Storage {
                     }
                     Ok(LogChange::Replaced { group }) => {
                         self.drop_entries(group, 0);
-                        write.groups.insert(group);
+                        write.groups.push(group);
                     }
                 }
 
@@ -380,11 +383,8 @@ impl Storage {
             self.reads.moved(copy.group);
         }
 
-        let mut groups = Vec::with_capacity(write.groups.len());
         for group in write.groups {
-            let log = self.groups.get_or_default(group);
-            log.written(write.through);
-            groups.push((group, log.durable()));
+            self.groups.get_or_default(group).written(write.through);
         }
 
         for group in write.deleted {
@@ -400,7 +400,7 @@ impl Storage {
             self.is_ready = true;
             self.events.push(StorageEvent::Ready);
         }
-        self.events.push(StorageEvent::Written { number: write.number, through: write.through, groups });
+        self.events.push(StorageEvent::Written { number: write.number, through: write.through });
     }
 }
 

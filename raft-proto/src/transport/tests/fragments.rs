@@ -117,7 +117,7 @@ fn lost_duplicated_or_reordered_fragments_are_a_violation() {
 fn fragment(message: u64, kind: u8, metadata_length: u32, message_length: u32, offset: u32) -> Frame {
     let piece = Bytes::from_static(&[0]);
     let metadata = (message, kind, metadata_length, message_length, offset, crc32c::crc32c(&piece));
-    Encoded { kind: FrameKind::Fragment, draft: FrameDraft::with(&metadata, 25), payloads: vec![piece] }
+    Encoded { kind: FrameKind::Fragment, draft: FrameDraft::with(&metadata, 25), payloads: [piece].into() }
         .into_frame(GROUP)
 }
 

@@ -101,8 +101,10 @@ fn messages_right_after_the_handshake_are_received() {
 
 /// Builds a frame with no payload whose header declares `payload_length` bytes.
 fn frame_claiming(payload_length: u32) -> Bytes {
-    let mut bytes =
-        FrameDraft::with(&(1_u64, 2_u64, 3_u64), 24).finish(FrameKind::Heartbeats, GROUP, vec![]).to_bytes().to_vec();
+    let mut bytes = FrameDraft::with(&(1_u64, 2_u64, 3_u64), 24)
+        .finish(FrameKind::Heartbeats, GROUP, vec![].into())
+        .to_bytes()
+        .to_vec();
     bytes[20..24].copy_from_slice(&payload_length.to_le_bytes());
     bytes.into()
 }

@@ -87,7 +87,7 @@ impl Side {
 
     /// Queues a frame without payloads.
     fn send(&mut self, id: ConnectionId, head: impl Into<Bytes>) {
-        self.sockets.send(id, Frame { head: head.into(), payloads: Vec::new() });
+        self.sockets.send(id, Frame::from(head.into()));
     }
 
     fn has_accepted(&self, connection: ConnectionId) -> bool {
@@ -201,7 +201,7 @@ fn frames_of_any_size_arrive_whole_and_in_order() {
             (0..at % 90).map(|piece| Bytes::from(vec![at as u8; (piece * 1371 + at) % 5000])).collect();
         expected.extend_from_slice(&head);
         payloads.iter().for_each(|payload| expected.extend_from_slice(payload));
-        dialling.sockets.send(DIALED, Frame { head, payloads });
+        dialling.sockets.send(DIALED, Frame { head, payloads: payloads.into() });
     }
 
     wait_until(&mut [&mut listening, &mut dialling], |sides| sides[0].received(ACCEPTED).len() == expected.len());

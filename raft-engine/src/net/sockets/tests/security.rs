@@ -63,7 +63,7 @@ fn host_events(side: &mut Side) -> String {
 }
 
 fn frame(length: usize) -> Frame {
-    Frame { head: Bytes::from_static(b"head"), payloads: vec![Bytes::from(vec![7; length])] }
+    Frame { head: Bytes::from_static(b"head"), payloads: [Bytes::from(vec![7; length])].into() }
 }
 
 #[test]
