@@ -96,12 +96,14 @@ class Reply:
 class Gatherer:
     """Batches the proposals that coroutines make during one iteration of their event loop."""
 
-    def __new__(cls, running_loop: Callable[[], Any], pending: Sized, submit: Callable[..., None]) -> Gatherer: ...
+    def __new__(
+        cls, running_loop: Callable[[], Any], pending: Sized, submit: Callable[..., None], evaluates: bool = False
+    ) -> Gatherer: ...
     def propose(self, proposer: object, data: object, timeout: float | None) -> Reply: ...
     def flush(self) -> None: ...
 
 def collect_results(produced: Iterable[Any], results: list[Any], count: int, convert: Callable[[Any], Any]) -> bool: ...
-def resolve(results: list[tuple[Any, Any]]) -> None:
+def resolve(results: list[tuple[Any, Any]], done: Any) -> None:
     """Give each future its result, and resume the tasks that await a `Reply`. A task must not call this."""
 
 @final

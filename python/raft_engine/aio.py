@@ -32,9 +32,9 @@ class AsyncGroup(ProcessLocal):
     Canceling a task only stops the wait: the request continues and may still be applied. The same is true of
     `asyncio.wait_for`, which cancels the task. The `timeout` argument raises `RequestTimeoutError` instead.
 
-    While other requests are pending, proposals are batched and submitted at the end of the current event loop
-    iteration. A blocked or stopped loop therefore delays them, and a request from another thread can overtake them. The
-    event loop is woken only once for requests that complete together.
+    While other requests are pending or have just completed, proposals are batched and submitted by the end of the
+    current event loop iteration. A blocked or stopped loop therefore delays them, and a request from another thread can
+    overtake them. The event loop is woken only once for requests that complete together.
     """
 
     def __init__(self, native: _native.Group, requester: Requester) -> None:

@@ -4,14 +4,18 @@
 use std::thread::{self, ThreadId};
 
 use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyFloat, PyInt};
 use pyo3::{PyTraverseError, PyVisit, intern};
 
-use crate::reply::Reply;
+use crate::reply::{Reply, is_resuming_several};
 
 /// A batch is submitted as soon as it has this many proposals, so that the engine can process them while the event loop
-/// produces more.
-const MAX_PROPOSALS: usize = 128;
+/// produces more. Every batch costs a log write on each server, which is as much as about 200 proposals cost.
+const MAX_PROPOSALS: usize = 512;
+
+/// The limit in a group that evaluates, where a command costs several times as much.
+const MAX_EVALUATED_PROPOSALS: usize = 128;
 
 /// Proposals can share a batch if their timeouts differ by less than this many seconds.
 const TIMEOUT_TOLERANCE: f64 = 0.0001;
@@ -60,15 +64,26 @@ impl Batch {
 /// The deferred proposals of one group.
 #[pyclass(module = "raft_engine._native")]
 pub(crate) struct Gatherer {
+    /// Like `asyncio.get_running_loop`, but slower, and with a better error.
     running_loop: Py<PyAny>,
-    /// The requests in the engine. While there are none, a proposal is submitted immediately.
+    /// The requests in the engine. While there are none, a lone task's proposal is submitted immediately.
     pending: Py<PyAny>,
     /// Receives the event loop, the proposer, the timeout, the commands and the replies of each batch.
     submit: Py<PyAny>,
+    max_proposals: usize,
     batches: Vec<Batch>,
 }
 
 impl Gatherer {
+    fn running_loop<'py>(gatherer: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        static GET: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        let py = gatherer.py();
+        GET.import(py, "asyncio", "get_running_loop")?.call0().or_else(|_| {
+            let explain = gatherer.borrow().running_loop.bind(py).clone();
+            explain.call0()
+        })
+    }
+
     fn own_batch(&self) -> Option<usize> {
         let thread = thread::current().id();
         self.batches.iter().position(|batch| batch.thread == thread)
@@ -79,8 +94,10 @@ impl Gatherer {
 #[pymethods]
 impl Gatherer {
     #[new]
-    fn new(running_loop: Py<PyAny>, pending: Py<PyAny>, submit: Py<PyAny>) -> Self {
-        Self { running_loop, pending, submit, batches: Vec::new() }
+    #[pyo3(signature = (running_loop, pending, submit, evaluates = false))]
+    fn new(running_loop: Py<PyAny>, pending: Py<PyAny>, submit: Py<PyAny>, evaluates: bool) -> Self {
+        let max_proposals = if evaluates { MAX_EVALUATED_PROPOSALS } else { MAX_PROPOSALS };
+        Self { running_loop, pending, submit, max_proposals, batches: Vec::new() }
     }
 
     /// Proposes a command on behalf of a coroutine.
@@ -91,8 +108,7 @@ impl Gatherer {
         timeout: Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, Reply>> {
         let py = gatherer.py();
-        let running_loop = gatherer.borrow().running_loop.bind(py).clone();
-        let event_loop = running_loop.call0()?;
+        let event_loop = Self::running_loop(gatherer)?;
         let reply = Bound::new(py, Reply::new(event_loop.clone().unbind()))?;
         // Other buffers could be modified before a deferred submission.
         let mut is_due = !data.is_exact_instance_of::<PyBytes>();
@@ -104,7 +120,9 @@ impl Gatherer {
                 let pending = this.pending.bind(py).clone();
                 drop(this);
                 Self::flush(gatherer)?;
-                is_due |= !pending.is_truthy()? || !timeout.is_none() && seconds(&timeout).is_none();
+                // A first proposal that went ahead of the others would occupy a log write by itself.
+                let is_alone = !pending.is_truthy()? && !is_resuming_several();
+                is_due |= is_alone || !timeout.is_none() && seconds(&timeout).is_none();
                 if !is_due {
                     event_loop.call_method1(intern!(py, "call_soon"), (gatherer.getattr(intern!(py, "flush"))?,))?;
                 }
@@ -117,10 +135,10 @@ impl Gatherer {
             }
         };
 
-        let batch = &mut this.batches[at];
+        let (max_proposals, batch) = (this.max_proposals, &mut this.batches[at]);
         batch.commands.push(data.unbind());
         batch.replies.push(reply.clone().unbind());
-        is_due |= batch.replies.len() >= MAX_PROPOSALS;
+        is_due |= batch.replies.len() >= max_proposals;
         drop(this);
         if is_due {
             Self::flush(gatherer)?;

@@ -3,6 +3,8 @@
 //! An `asyncio.Future` schedules a callback of the event loop to resume its task, which costs as much as the rest of a
 //! proposal. [`resolve`] instead resumes a whole batch of tasks from the one callback that delivers their results.
 
+use std::cell::Cell;
+
 use pyo3::exceptions::asyncio::{CancelledError, InvalidStateError};
 use pyo3::exceptions::{PyRuntimeError, PyStopIteration};
 use pyo3::prelude::*;
@@ -10,6 +12,15 @@ use pyo3::types::{IntoPyDict, PyList};
 use pyo3::{PyTraverseError, PyVisit, intern};
 
 use crate::precedence;
+
+thread_local! {
+    static IS_RESUMING_SEVERAL: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread is resuming several tasks, all of which are likely to propose again.
+pub(crate) fn is_resuming_several() -> bool {
+    IS_RESUMING_SEVERAL.get()
+}
 
 enum Outcome {
     Result(Py<PyAny>),
@@ -25,8 +36,8 @@ struct Wakeup {
 }
 
 impl Wakeup {
-    fn run(&self, reply: &Bound<'_, Reply>) -> PyResult<()> {
-        self.context.call_method1(reply.py(), intern!(reply.py(), "run"), (&self.callback, reply)).map(drop)
+    fn run(&self, future: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.context.call_method1(future.py(), intern!(future.py(), "run"), (&self.callback, future)).map(drop)
     }
 
     fn schedule(&self, reply: &Bound<'_, Reply>) -> PyResult<()> {
@@ -140,8 +151,11 @@ impl Reply {
 
 /// Gives each future its result unless it is done, and resumes the tasks that await a [`Reply`], in order. The caller
 /// must be a callback of their event loop, and not a task.
+///
+/// A task that wakes up only checks its future for an exception, and gets the result from `__next__`. It is shown
+/// `done`, an `asyncio.Future` with any result, for which that check is much cheaper.
 #[pyfunction]
-pub(crate) fn resolve(results: &Bound<'_, PyList>) -> PyResult<()> {
+pub(crate) fn resolve(results: &Bound<'_, PyList>, done: &Bound<'_, PyAny>) -> PyResult<()> {
     let py = results.py();
     let mut wakeups = Vec::with_capacity(results.len());
     for pair in results {
@@ -154,11 +168,13 @@ pub(crate) fn resolve(results: &Bound<'_, PyList>) -> PyResult<()> {
     }
 
     // A task passes on `KeyboardInterrupt` and `SystemExit`. The others then resume when the event loop next runs.
+    IS_RESUMING_SEVERAL.set(wakeups.len() > 1);
     let mut wakeups = wakeups.into_iter();
-    let resumed = wakeups.try_for_each(|(wakeup, reply)| {
+    let resumed = wakeups.try_for_each(|(wakeup, _)| {
         precedence::give_way(py);
-        wakeup.run(&reply)
+        wakeup.run(done)
     });
+    IS_RESUMING_SEVERAL.set(false);
     wakeups.try_for_each(|(wakeup, reply)| wakeup.schedule(&reply))?;
     resumed
 }

@@ -246,7 +246,7 @@ async def test_a_full_executor_delays_neither_open_nor_close(cluster):
 
 async def test_a_loop_is_woken_when_two_threads_deliver_concurrently():
     loop = asyncio.get_running_loop()
-    waker, first, second = Waker(loop), loop.create_future(), loop.create_future()
+    waker, first, second = Waker(loop, lambda: None), loop.create_future(), loop.create_future()
 
     class Interrupted(deque):
         """Lets the other thread deliver in the middle of the first delivery."""

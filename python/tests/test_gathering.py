@@ -38,6 +38,29 @@ async def test_a_lone_proposal_does_not_wait_for_others(requests):
     assert engine.calls[1:] == [([b"b", b"c"], None)]
 
 
+@pytest.mark.parametrize("count", [1, 2, 300])
+async def test_tasks_that_complete_together_propose_together(requests, count):
+    class Echo(Recorder):
+        def propose(self, first_tag, proposals, timeout, min_version):
+            super().propose(first_tag, proposals, timeout, min_version)
+            runs.append((first_tag, list(proposals), []))
+
+    async def propose_twice(command):
+        return [await requests.propose(engine, command + suffix, None) for suffix in (b"a", b"b")]
+
+    engine, runs, commands = Echo(), [], [b"%d" % number for number in range(count)]
+    tasks = asyncio.gather(*map(propose_twice, commands))
+    for suffix in (b"a", b"b"):
+        while sum(len(results) for _, results, _ in runs) < count:
+            await asyncio.sleep(0)
+        batches = [results for _, results, _ in runs]
+        requests.completed([runs.pop(0) for _ in batches])
+        assert sum(batches, []) == [command + suffix for command in commands]
+
+    assert len(batches) == 1
+    assert await tasks == [[command + b"a", command + b"b"] for command in commands]
+
+
 async def test_a_request_from_another_thread_does_not_strand_a_proposal():
     class Raced(dict):
         """Simulates another thread registering a request immediately after each emptiness check."""

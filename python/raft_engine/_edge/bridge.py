@@ -149,7 +149,7 @@ class Bridge:
         self.has_task = False
         self.recovered_index = 0
         self._last_problem: str | None = None  # The most recent problem. Cleared once a leader is known.
-        self.requests = Requests(lambda: self.failure, self.grace)
+        self.requests = Requests(lambda: self.failure, self.grace, isinstance(machine, EvaluatingStateMachine))
         self.failure: BaseException | None = None
         self._last_evaluation_error = ""
         self.leader: int | None = None

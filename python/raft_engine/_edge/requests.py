@@ -331,8 +331,10 @@ Wakeups = dict[asyncio.AbstractEventLoop, _Results]
 class Waker:
     """Resolves an event loop's futures from other threads, coalescing queued results into a single wakeup."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, submit_gathered: Callable[[], None]) -> None:
         self._loop = loop
+        self._submit_gathered = submit_gathered
+        self._done: asyncio.Future[None] | None = None
         self._gathered: deque[_Results] = deque()
         # Holds one token while no wakeup is scheduled. The thread that pops the token wakes the loop.
         self._idle = deque([True])
@@ -358,13 +360,19 @@ class Waker:
         results: _Results = []
         while self._gathered:
             results += self._gathered.popleft()
-        resolve(results)
+
+        if self._done is None:
+            self._done = asyncio.Future(loop=self._loop)
+            self._done.set_result(None)
+        resolve(results, self._done)
+        self._submit_gathered()
 
 
 class Wakers:
-    """A `Waker` for each event loop that waits for requests."""
+    """A `Waker` for each event loop that waits for requests. Each calls `submit_gathered` after resuming tasks."""
 
-    def __init__(self) -> None:
+    def __init__(self, submit_gathered: Callable[[], None]) -> None:
+        self._submit_gathered = submit_gathered
         self._by_loop: dict[asyncio.AbstractEventLoop, Waker] = {}
 
     def wake(self, wakeups: Wakeups) -> None:
@@ -373,7 +381,7 @@ class Wakers:
             waker = self._by_loop.get(loop)
             if waker is None:
                 self._by_loop = {old: waker for old, waker in self._by_loop.items() if not old.is_closed()}
-                waker = self._by_loop[loop] = Waker(loop)
+                waker = self._by_loop[loop] = Waker(loop, self._submit_gathered)
             waker.deliver(results)
 
 
@@ -381,19 +389,19 @@ class Requests:
     """The pending requests of one group. `failure` returns the exception that stopped the group, if any.
 
     Attributes:
-        propose: Proposes a command on behalf of a coroutine. If other requests are pending, submission is deferred to
-            the end of the current event loop iteration.
+        propose: Proposes a command on behalf of a coroutine. If other requests are pending or have just completed,
+            submission is deferred, at most to the end of the current event loop iteration.
         submit_gathered: Submits the proposals that this thread has deferred.
     """
 
-    def __init__(self, failure: Callable[[], BaseException | None], grace: Grace) -> None:
-        self.wakers = Wakers()
+    def __init__(self, failure: Callable[[], BaseException | None], grace: Grace, evaluates: bool = False) -> None:
         self._failure = failure
         self._grace = grace
         self._numbers = itertools.count(1)
         self._pending: dict[int, tuple[Waiter, int]] = {}
-        gatherer = Gatherer(running_loop, self._pending, self._submit_batch)
+        gatherer = Gatherer(running_loop, self._pending, self._submit_batch, evaluates)
         self.propose, self.submit_gathered = gatherer.propose, gatherer.flush
+        self.wakers = Wakers(self.submit_gathered)
 
     def __len__(self) -> int:
         return len(self._pending)
