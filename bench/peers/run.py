@@ -54,7 +54,7 @@ def warm_up(servers: Servers) -> None:
 
 
 def measure(rounds: int) -> dict:
-    figures = {title: {name: [] for name in PROGRAMS} for title in LOADS}
+    figures, cpu_us = ({title: {name: [] for name in PROGRAMS} for title in LOADS} for _ in range(2))
     DATA.mkdir(parents=True, exist_ok=True)
     with contextlib.ExitStack() as stack:
         engines = {
@@ -66,10 +66,13 @@ def measure(rounds: int) -> dict:
         for number in range(rounds):
             for title, (outstanding, size, key) in LOADS.items():
                 for name in list(engines)[:: -1 if number % 2 else 1]:
-                    figures[title][name].append(
-                        engines[name].settled()[0].ask(f"run {outstanding} {size} {RUN_MS}")[key]
-                    )
-                    engines[name].check_replicas()  # This also waits until the followers are idle.
+                    servers = engines[name]
+                    leader, before = servers.settled()
+                    began_ns = servers.cpu_ns()
+                    figures[title][name].append(leader.ask(f"run {outstanding} {size} {RUN_MS}")[key])
+                    servers.check_replicas()  # This also waits until the followers are idle.
+                    commands = leader.ask("status")["commands"] - before["commands"]
+                    cpu_us[title][name].append(round((servers.cpu_ns() - began_ns) / commands / 1000, 2))
                 print(title, {name: round(values[-1]) for name, values in figures[title].items()}, flush=True)
 
     figures[MANY_GROUPS] = measure_many_groups(rounds)
@@ -80,7 +83,7 @@ def measure(rounds: int) -> dict:
         "processors": os.cpu_count(),
         "model": model and model[1],
     }
-    return {"about": about, "figures": figures}
+    return {"about": about, "figures": figures, "cpu_us_per_command": cpu_us}
 
 
 def measure_many_groups(rounds: int) -> dict[str, list[int]]:
