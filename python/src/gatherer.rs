@@ -11,7 +11,7 @@ use pyo3::{PyTraverseError, PyVisit, intern};
 use crate::reply::{Reply, is_resuming_several};
 
 /// A batch is submitted as soon as it has this many proposals, so that the engine can process them while the event loop
-/// produces more. Every batch costs a log write on each server, which is as much as about 200 proposals cost.
+/// produces more. The limit is high because every batch costs a log write on each server.
 const MAX_PROPOSALS: usize = 512;
 
 /// The limit in a group that evaluates, where a command costs several times as much.

@@ -145,7 +145,7 @@ impl Responders {
         let mut start = 0;
         for other in self.others.iter().map(|position| *position as usize).chain([self.tags.len()]) {
             match &is_delivered {
-                // A run of known length is written in place, which is several times faster.
+                // Without a filter, the length is known, so the vector checks its capacity only once.
                 None => stream.extend((start..other).map(&end)),
                 Some(is_delivered) => stream.extend((start..other).filter(|at| !is_delivered(*at)).map(&end)),
             }
