@@ -7,6 +7,8 @@
 //! Two kinds of groups do not need the operator: one that starts from existing data, and one whose members are all on
 //! the loopback interface. Even for those, a server that has met a cluster that runs without it does not take part.
 
+use std::time::Duration;
+
 use crate::storage::{Recovered, Storage};
 use crate::stored::Omissions;
 use crate::types::{Address, GroupId, Time};
@@ -17,6 +19,9 @@ const EMPTY: &str = "this server's data directory is empty, so it is waiting for
 
 const OUTSIDER: &str = "this server's data directory is empty, but the cluster has existed before. Put the original \
     directories back, or restore a backup. To give up that data and start an empty cluster, run `raftctl init`";
+
+/// How long the other servers may take to abandon a bootstrap that this one has abandoned.
+const ABANDONING: Duration = Duration::from_secs(10);
 
 /// A server's relation to its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +40,8 @@ pub(crate) struct Creation {
     relation: Relation,
     /// An operator allows the creation until this time.
     allowed_until: Time,
+    /// Until this time, a peer that rejects this directory may be about to abandon its group.
+    abandoning_until: Time,
     /// Whether the server has just become a member, so that its other groups can stop waiting.
     is_new_member: bool,
 }
@@ -51,7 +58,7 @@ impl Creation {
         } else {
             Relation::Empty
         };
-        Self { relation, allowed_until: Time(0), is_new_member: false }
+        Self { relation, allowed_until: Time(0), abandoning_until: Time(0), is_new_member: false }
     }
 
     /// Whether this server may tell the other initial members that it is ready to bootstrap a group.
@@ -98,15 +105,22 @@ impl Creation {
     }
 
     /// Records that a peer has a group of the cluster, and does not know this directory.
-    pub(crate) fn met_cluster(&mut self, storage: &mut Storage) {
-        if self.relation == Relation::Empty {
+    pub(crate) fn met_cluster(&mut self, now: Time, storage: &mut Storage) {
+        if self.relation == Relation::Empty && now >= self.abandoning_until {
             self.relation = Relation::Outsider;
             storage.mark_outsider();
         }
     }
 
+    /// Records that an operator has abandoned a bootstrap. The servers do that at slightly different times, and the
+    /// rejections of the later ones must not make this one an outsider again.
+    pub(crate) fn abandoned(&mut self, now: Time, storage: &mut Storage) {
+        self.forget_cluster(storage);
+        self.abandoning_until = now + ABANDONING;
+    }
+
     /// Undoes [`Creation::met_cluster`].
-    pub(crate) fn forget_cluster(&mut self, storage: &mut Storage) {
+    fn forget_cluster(&mut self, storage: &mut Storage) {
         if self.relation == Relation::Outsider {
             self.relation = Relation::Empty;
             storage.unmark_outsider();

@@ -182,7 +182,7 @@ impl Endpoint {
                 ConnectionEvent::Refused { by, peer, refusal } => {
                     let Shared { peers, random, effects, log, .. } = &mut self.shared;
                     if (by, refusal.kind) == (RefusedBy::Peer, RefusalKind::IdentityBound) {
-                        log.creation.met_cluster(&mut log.storage);
+                        log.creation.met_cluster(now, &mut log.storage);
                     }
                     let refused = peers.refused(now, id, (by, &refusal), peer, || random.u64(..), effects);
                     if let Some((peer, reason)) = refused {

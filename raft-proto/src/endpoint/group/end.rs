@@ -57,7 +57,7 @@ impl Group {
         }
 
         self.stop_for(cx, request_id, true);
-        cx.log.creation.forget_cluster(&mut cx.log.storage);
+        cx.log.creation.abandoned(cx.now, &mut cx.log.storage);
         if cx.common.bootstrapped.is_some() {
             cx.log.abandon(cx.id());
             cx.peers.disown_to_all(cx.common.id, &PeerMessage::NotStored, cx.effects);

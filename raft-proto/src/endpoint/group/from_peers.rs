@@ -71,7 +71,7 @@ impl Group {
                 }
             }
             PeerMessage::NotMember { index, leader, reason } => {
-                cx.log.creation.met_cluster(&mut cx.log.storage);
+                cx.log.creation.met_cluster(cx.now, &mut cx.log.storage);
                 self.bootstrap.on_group_exists(from);
                 adoption::on_not_member(cx);
                 replacement::on_not_member(cx, index, leader, reason);

@@ -73,6 +73,41 @@ fn an_abandoned_group_bootstraps_again_without_affecting_other_groups() {
     }
 }
 
+/// Until the first server abandons the bootstrap, it keeps rejecting the new directories of the others.
+#[test]
+fn servers_may_abandon_a_bootstrap_in_any_order() {
+    for order in [[1, 2, 3], [3, 2, 1]] {
+        let mut cluster = stuck(3);
+        cluster.waits_for_init = true;
+        for id in [2, 3] {
+            cluster.kill(id);
+            cluster.start(id);
+        }
+        cluster.advance(3_000);
+
+        for id in order {
+            assert_eq!(cluster.abandon(id), STOPPED);
+            cluster.start_group(id, GROUP, bootstrap(1..=3));
+            cluster.advance(3_000);
+        }
+        cluster.wait_for_leader();
+    }
+}
+
+#[test]
+fn a_server_that_has_abandoned_a_bootstrap_notices_that_another_has_kept_it() {
+    let mut cluster = stuck(2);
+    cluster.waits_for_init = true;
+    cluster.kill(2);
+    cluster.start(2);
+    assert_eq!(cluster.abandon(2), STOPPED);
+    cluster.start_group(2, GROUP, bootstrap(1..=2));
+
+    cluster.advance(30_000);
+    let reason = cluster.status(2).not_bootstrapped.unwrap();
+    assert!(reason.contains("has existed before"), "{reason}");
+}
+
 #[test]
 fn abandoning_is_risky_if_the_missing_directories_form_a_majority() {
     assert_eq!(stuck(3).assess(), Abandonment::Risky(vec![ServerId(2), ServerId(3)]));
