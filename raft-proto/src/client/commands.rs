@@ -157,8 +157,7 @@ impl Commands {
         let timeout = self.send_in_order(now, link, ended);
         match self.open.last_key_value() {
             Some((&id, command)) if command.attempt.is_none() => self.waited_through = id,
-            // No command is waiting, and the latest response says nothing about later ones.
-            _ => _ = self.pacing.take_round_trip(),
+            _ => self.pacing.record_none_waiting(),
         }
         timeout.map(|timeout| timeout / 2 + self.pacing.time_for(self.sent.0).min(timeout / 2))
     }
@@ -187,7 +186,7 @@ impl Commands {
             }
         }
 
-        let (round_trip, mut timeout, mut rejected) = (self.pacing.take_round_trip(), None, Vec::new());
+        let (round_trip, mut timeout, mut rejected) = (self.pacing.round_trip(), None, Vec::new());
         for (&id, command) in self.open.range_mut(self.next_id..) {
             // Rejecting a command that may have been applied would leave its outcome unknown.
             let is_paced = !command.is_urgent && !command.may_be_applied;

@@ -3,10 +3,10 @@
 //! A command is sent if the commands in flight will complete well within the time that it has left. Otherwise it
 //! waits, so a burst or a pause loses nothing. If more commands arrive than the group can apply, those that wait get
 //! older, until the group only works on commands that are about to expire. A waiting command is therefore rejected when
-//! a response shows that it has too little time left.
+//! the latest response shows that it has too little time left.
 //!
-//! Both decisions use only the latest response. There is no average that has to build up, expire or survive a
-//! reconnection. One command may always be in flight, so a response that was unusually slow is soon superseded.
+//! Both decisions use only the latest response. There is no average that has to build up or expire. One command may
+//! always be in flight, so a response that was unusually slow is soon superseded.
 
 use std::time::Duration;
 
@@ -59,7 +59,8 @@ pub(super) struct Pacing {
     /// The time that the group took for each command during the latest round trip. This is too high if the group was
     /// not busy with them throughout.
     time_per_command: Duration,
-    /// The round trip of a response that the waiting commands have not been compared with yet.
+    /// The round trip of the latest response to a command that had waited, for as long as others are waiting. It
+    /// outlasts the connection, or the next one would begin with commands that are about to expire.
     round_trip: Duration,
     /// When commands were last sent, and how many.
     burst: (Time, usize),
@@ -92,20 +93,25 @@ impl Pacing {
         if self.resume_at > now { self.resume_at } else { Time::NEVER }
     }
 
-    /// Returns the round trip for [`time_needed`]. This is zero unless a response has just arrived.
-    pub(super) fn take_round_trip(&mut self) -> Duration {
-        std::mem::take(&mut self.round_trip)
+    /// Returns the round trip for [`time_needed`].
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trip
+    }
+
+    /// Records that no command is waiting. The latest response says nothing about later ones.
+    pub(super) fn record_none_waiting(&mut self) {
+        self.round_trip = Duration::ZERO;
     }
 
     /// Records that a command with this limit is sent.
     ///
-    /// Commands that are sent together are also answered together. They get only half of the limit, so that the group
-    /// has the other half to work on while their responses and successors are under way. Other callers do
-    /// that for a client in the minority.
+    /// Commands that are sent together are also answered together. They get only a third of the limit, so that the
+    /// group has the rest to work on while their responses and successors are under way. Other callers do that for a
+    /// client in the minority.
     pub(super) fn begin(&mut self, now: Time, in_flight: usize, limit: Duration, has_waited: bool) -> Attempt {
         self.burst = (now, if self.burst.0 == now { self.burst.1 + 1 } else { 1 });
-        if self.burst.1 > 1 && !self.is_minority && self.time_for(self.burst.1) > limit / 2 {
-            self.resume_at = now + limit / 4;
+        if self.burst.1 > 1 && !self.is_minority && self.time_for(self.burst.1) > limit / 3 {
+            self.resume_at = now + limit / 6;
         }
         if in_flight == 0 {
             self.busy_since = now;
@@ -196,7 +202,7 @@ mod tests {
         for left in [40, 400, 2_900] {
             let attempt = pacing.begin(at(0), 0, LIMIT, true);
             pacing.record_overloaded(at(60), attempt, at(left));
-            assert!(time_needed(pacing.take_round_trip(), 6 * LIMIT) > Duration::from_millis(left));
+            assert!(time_needed(pacing.round_trip(), 6 * LIMIT) > Duration::from_millis(left));
         }
     }
 
@@ -210,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_limit_is_sent_at_a_time() {
+    fn a_third_of_the_limit_is_sent_at_a_time() {
         let (mut pacing, mut in_flight) = (after_a_batch(), 0);
         let mut send_at = |pacing: &mut Pacing, now| {
             while pacing.has_room(now, in_flight, LIMIT) {
@@ -219,8 +225,9 @@ mod tests {
             }
             in_flight
         };
-        assert_eq!(send_at(&mut pacing, at(2_000)), 13);
-        assert_eq!(pacing.deadline(at(2_000)), at(2_250));
-        assert_eq!(send_at(&mut pacing, at(2_250)), 26);
+        assert_eq!(send_at(&mut pacing, at(2_000)), 9);
+        assert_eq!(pacing.deadline(at(2_000)), at(2_000) + LIMIT / 6);
+        assert_eq!(send_at(&mut pacing, at(2_167)), 18);
+        assert_eq!(send_at(&mut pacing, at(2_334)), 26);
     }
 }
