@@ -6,9 +6,9 @@ import { gzipSync } from 'node:zlib';
 import { open } from './browser.js';
 import { SITE, labTest } from './lab.js';
 
-const MAX_BYTES = 840 * 1024;
+const MAX_BYTES = 832 * 1024;
 
-labTest('the first lesson loads at most 840 KiB', async (t) => {
+labTest('the first lesson loads at most 832 KiB', async (t) => {
   const [page, sizes] = [await open(t), new Map()];
   page.on('response', (response) =>
     sizes.set(

@@ -5,7 +5,7 @@
 //! separate majorities of the old and the new voters. The third is the target configuration. `membership.rs` decides
 //! when to append each of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::{
     Change, Configuration, Format, GroupSettings, Identity, LogTime, Member, MemberChange, MemberRole, ServerId,
@@ -105,15 +105,15 @@ pub(super) fn target_of(
     }
     Configuration::check_witnesses(&members)?;
 
-    let mut names: Vec<_> = members.iter().filter(|it| it.role == MemberRole::Voter).filter_map(|it| it.name).collect();
-    names.sort_unstable();
-    if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-        return Err(format!("two voters would have the name {}: remove one of them in the same change", pair[0]));
+    let voters = members.iter().filter(|it| it.role == MemberRole::Voter);
+    let mut names = BTreeSet::new();
+    if let Some(name) = voters.filter_map(|it| it.name.as_ref()).find(|name| !names.insert(name.as_str())) {
+        return Err(format!("two voters would have the name {name}: remove one of them in the same change"));
     }
 
     // Do not strand a replacement server as a learner, where it would count as ready but never be promoted.
-    let is_stranded =
-        |new: &Member| members.iter().any(|it| it.id == new.id) && !names.iter().any(|&name| Some(name) == new.name);
+    let has_voter = |new: &Member| new.name.is_some_and(|name| names.contains(name.as_str()));
+    let is_stranded = |new: &Member| members.iter().any(|it| it.id == new.id) && !has_voter(new);
     if let Some((Member { id: old, .. }, Member { id: new, .. })) =
         configuration.successions().find(|(_, new)| is_stranded(new))
     {

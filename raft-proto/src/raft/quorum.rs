@@ -1,7 +1,5 @@
 //! Quorums: a simple majority (§5.1), or majorities of both the old and the new voters during joint consensus (§6).
 
-use std::cmp::Reverse;
-
 use smallvec::SmallVec;
 
 use crate::types::{Configuration, ServerId};
@@ -24,8 +22,8 @@ pub(super) fn agreed_value(configuration: &Configuration, reached: impl Fn(Serve
 }
 
 fn majority_value(mut values: SmallVec<[u64; 7]>) -> u64 {
-    values.sort_unstable_by_key(|&value| Reverse(value));
-    values.get(values.len() / 2).copied().unwrap_or(0)
+    values.sort();
+    values.iter().rev().nth(values.len() / 2).copied().unwrap_or(0)
 }
 
 #[cfg(test)]

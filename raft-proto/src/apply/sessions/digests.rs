@@ -125,8 +125,8 @@ impl Sessions {
         }
         if let Some(own) = own.filter(|_| reported.is_none()) {
             check.replicas.retain(|(id, _)| *id != me);
-            check.replicas.push((me, DigestAnswer::Given(own)));
-            check.replicas.sort_by_key(|(id, _)| *id);
+            let position = check.replicas.partition_point(|(id, _)| *id < me);
+            check.replicas.insert(position, (me, DigestAnswer::Given(own)));
         }
         self.digests.pass(check);
         Ok(())

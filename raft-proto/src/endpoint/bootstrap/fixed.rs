@@ -1,7 +1,7 @@
 //! The bootstrap state of an initial member with a fixed ID: its arguments, and which members have matching arguments.
 //! The protocol is implemented in `stages.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::endpoint::context::Context;
 use crate::endpoint::event::ConnectionId;
@@ -85,10 +85,9 @@ impl Bootstrapping {
     /// settings have changed.
     pub(crate) fn check_new(&self, server: &Settings) -> Result<(), StartRefusal> {
         let is_own = |member: &&MemberSpec| !server.peer_addresses.contains_key(&member.id);
-        let mut addresses: Vec<&str> = self.members.iter().filter(is_own).map(|member| &*member.address).collect();
-        addresses.sort_unstable();
-        if let Some(pair) = addresses.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(StartRefusal::DuplicateAddress(pair[0].into()));
+        let mut seen = BTreeSet::new();
+        if let Some(member) = self.members.iter().filter(is_own).find(|member| !seen.insert(&*member.address)) {
+            return Err(StartRefusal::DuplicateAddress(member.address.clone()));
         }
         server.check_new_group(&self.settings).map_err(StartRefusal::Invalid)
     }

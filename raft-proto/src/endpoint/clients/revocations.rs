@@ -35,9 +35,14 @@ pub(in crate::endpoint) struct Revocations {
 }
 
 impl Revocations {
-    pub(in crate::endpoint) fn new(mut stored: Vec<Revocation>) -> Self {
-        stored.sort_unstable();
-        Self { latest: stored.into_iter().map(|decision| (decision.name, decision)).collect(), ..Self::default() }
+    pub(in crate::endpoint) fn new(stored: Vec<Revocation>) -> Self {
+        let mut latest = BTreeMap::new();
+        for decision in stored {
+            if latest.get(&decision.name).is_none_or(|known| *known < decision) {
+                latest.insert(decision.name, decision);
+            }
+        }
+        Self { latest, ..Self::default() }
     }
 
     pub(super) fn is_revoked(&self, name: ClientName) -> bool {
