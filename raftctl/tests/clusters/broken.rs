@@ -409,7 +409,8 @@ fn corruption_is_reported_with_file_and_offset() {
 
 #[test]
 fn a_leader_that_cannot_replace_its_corrupt_snapshot_hands_over() {
-    let cluster = Cluster::new();
+    // After an automatic check's entries, the second backup would need a newer snapshot than the corrupt one.
+    let cluster = Cluster::without_automatic_checks();
     cluster.make_leader(1);
     cluster.propose(1, 3 << 20);
     cluster.node(1).group().backup(&cluster.path("first"), BOUND).unwrap();
