@@ -14,8 +14,9 @@ use crate::reply::{Reply, is_resuming_several};
 /// produces more. The limit is high because every batch costs a log write on each server.
 const MAX_PROPOSALS: usize = 512;
 
-/// The limit in a group that evaluates, where a command costs several times as much.
-const MAX_EVALUATED_PROPOSALS: usize = 128;
+/// The limit in a group that evaluates, where a command costs several times as much. It also applies to proposals with
+/// a timeout, which the engine can reject in time only if it sees earlier batches complete.
+const MAX_SMALL_PROPOSALS: usize = 128;
 
 /// Proposals can share a batch if their timeouts differ by less than this many seconds.
 const TIMEOUT_TOLERANCE: f64 = 0.0001;
@@ -70,7 +71,7 @@ pub(crate) struct Gatherer {
     pending: Py<PyAny>,
     /// Receives the event loop, the proposer, the timeout, the commands and the replies of each batch.
     submit: Py<PyAny>,
-    max_proposals: usize,
+    evaluates: bool,
     batches: Vec<Batch>,
 }
 
@@ -96,8 +97,7 @@ impl Gatherer {
     #[new]
     #[pyo3(signature = (running_loop, pending, submit, evaluates = false))]
     fn new(running_loop: Py<PyAny>, pending: Py<PyAny>, submit: Py<PyAny>, evaluates: bool) -> Self {
-        let max_proposals = if evaluates { MAX_EVALUATED_PROPOSALS } else { MAX_PROPOSALS };
-        Self { running_loop, pending, submit, max_proposals, batches: Vec::new() }
+        Self { running_loop, pending, submit, evaluates, batches: Vec::new() }
     }
 
     /// Proposes a command on behalf of a coroutine.
@@ -135,7 +135,8 @@ impl Gatherer {
             }
         };
 
-        let (max_proposals, batch) = (this.max_proposals, &mut this.batches[at]);
+        let (evaluates, batch) = (this.evaluates, &mut this.batches[at]);
+        let max_proposals = if evaluates || !batch.timeout.is_none(py) { MAX_SMALL_PROPOSALS } else { MAX_PROPOSALS };
         batch.commands.push(data.unbind());
         batch.replies.push(reply.clone().unbind());
         is_due |= batch.replies.len() >= max_proposals;

@@ -61,6 +61,15 @@ async def test_tasks_that_complete_together_propose_together(requests, count):
     assert await tasks == [[command + b"a", command + b"b"] for command in commands]
 
 
+@pytest.mark.parametrize(("timeout", "sizes"), [(None, [1, 300]), (1000, [1, 128, 128, 44])])
+async def test_proposals_with_a_timeout_get_smaller_batches(requests, timeout, sizes):
+    engine = Recorder()
+    for _ in range(301):
+        requests.propose(engine, b"a", timeout)
+    await asyncio.sleep(0)
+    assert [len(proposals) for proposals, _ in engine.calls] == sizes
+
+
 async def test_a_request_from_another_thread_does_not_strand_a_proposal():
     class Raced(dict):
         """Simulates another thread registering a request immediately after each emptiness check."""
