@@ -81,7 +81,14 @@ impl StateMachine for ObjectMachine {
     }
 
     fn deadline(&self) -> Deadline {
-        let [log_time, wall_time] = self.store.lock().state.deadline();
+        let current = self.store.lock();
+        let ([log_time, wall_time], last) = (current.state.deadline(), current.state.stamp);
+
+        // The engine spaces out ticks that leave the deadline in the past. A tick that has reached its limit of timers
+        // has made progress, so the rest is due just after it.
+        if log_time.is_some_and(|at| at <= last.log_time) || wall_time.is_some_and(|at| at <= last.wall_time) {
+            return Deadline { log_time: Some(LogTime(last.log_time + 1)), wall_time: None };
+        }
         Deadline { log_time: log_time.map(LogTime), wall_time: wall_time.map(WallTime) }
     }
 

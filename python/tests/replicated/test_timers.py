@@ -295,3 +295,11 @@ def test_an_undone_timer_waits_until_timers_are_resumed(cluster):
 
         kitchen.node.server.set({"paused_timers": "-"})
         until(lambda: names(kitchen)[-2:] == ["undone", "later"], "both timers")
+
+
+def test_a_backlog_of_timers_does_not_slow_down_the_ticks(cluster, monkeypatch, caplog):
+    monkeypatch.setattr("raft_engine.replicated._machine._TICK_TIMERS", 1)
+    kitchen = open_shop(cluster, Kitchen, 1, cluster.addresses(1))
+    kitchen.set_together(15, timeout=SECONDS)
+    until(lambda: len(kitchen.rung) == 15, "the timers")
+    assert "still in the past" not in caplog.text
