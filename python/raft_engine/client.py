@@ -12,6 +12,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from . import _native
+from ._edge.backlog import when_there_is_room
 from ._edge.bridge import Bridge, refuse_in_callback
 from ._edge.calls import Bytes, Call, propose_call, query_call
 from ._edge.requester import Requester
@@ -22,6 +23,8 @@ from ._process import ProcessLocal, refuse_greenlets
 from .config import Settings
 from .machine import StateMachine
 from .types import LINEARIZABLE, Applied, Completion, Consistency, Freshness
+
+type _Row = tuple[str, Any, int, int]
 
 __all__ = ["AsyncClient", "Client", "issue_credentials"]
 
@@ -137,14 +140,15 @@ class _Connection:
     def propose(self, name: str, proposals: Iterable[Bytes], min_version: int) -> Call[Applied]:
         return propose_call(self.native, name, proposals, min_version)
 
-    def block(self, name: str, call: Callable[..., tuple[str, Any, int, int]], *arguments: Any) -> Applied:
+    def block(self, name: str, call: Callable[[float | None], _Row], timeout: float | None) -> Applied:
         """Make a blocking call of the native client, after any requests that this thread has deferred."""
         refuse_in_callback(name)
         poller = self._poller()
         if poller.is_needed:
-            poller.requester.bridge.requests.submit_gathered()
+            requests = poller.requester.bridge.requests
+            (requests.keep_order if name == "propose" else requests.submit_gathered)()
 
-        code, detail, revision, term = call(*arguments)
+        code, detail, revision, term = when_there_is_room(call, timeout)
         if code:
             raise failure(code, detail)
         return Applied(detail, revision, term)
@@ -224,7 +228,8 @@ class Client(ProcessLocal):
 
     def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:
         """Propose a command and block until it is applied. Raises `Rejected` if `validate` or `apply` rejects it."""
-        return self._connection.block("propose", self._connection.native.propose_blocking, data, timeout, min_version)
+        propose = self._connection.native.propose_blocking
+        return self._connection.block("propose", lambda left: propose(data, left, min_version), timeout)
 
     def propose_submit(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Future[Applied]:
         """Like `propose`, but return a future immediately. The future's callbacks must not block on another call."""
@@ -241,7 +246,8 @@ class Client(ProcessLocal):
     def query(self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None) -> bytes:
         """Run a query on a member and return the response. See `Group.query`."""
         how = (*consistency_row(consistency), False)
-        return self._connection.block("query", self._connection.native.query_blocking, request, how, timeout).result
+        query = functools.partial(self._connection.native.query_blocking, request, how)
+        return self._connection.block("query", query, timeout).result
 
     def query_submit(
         self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
@@ -255,7 +261,8 @@ class Client(ProcessLocal):
         If the member fails, the query moves to another member. Ctrl-C also cancels the query on the member.
         """
         how = (*consistency_row(consistency), True)
-        return self._connection.block("wait", self._connection.native.query_blocking, request, how, timeout).result
+        query = functools.partial(self._connection.native.query_blocking, request, how)
+        return self._connection.block("wait", query, timeout).result
 
     def wait_submit(
         self, request: Bytes, consistency: Consistency = LINEARIZABLE, timeout: float | None = None
@@ -275,6 +282,12 @@ class Client(ProcessLocal):
         return self
 
     def __exit__(self, *error: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Client:
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
         self.close()
 
 

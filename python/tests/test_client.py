@@ -303,3 +303,11 @@ def test_a_dropped_client_stops_its_thread(cluster):
     Client("test", [cluster.address()])
     gc.collect()
     until(lambda: all(thread.name != "raft-client" for thread in threading.enumerate()), "the thread to exit")
+
+
+async def test_a_client_is_an_async_context_manager(cluster):
+    node = open_leader(cluster, client_listen="127.0.0.1:0")
+    async with raft_engine.Client("test", [node.server.status().client_listen]) as client:
+        assert (await client.aio.propose(b"a", SECONDS)).result == b"1"
+    with pytest.raises(raft_engine.ClosedError):
+        client.propose(b"b", SECONDS)

@@ -33,6 +33,7 @@ class Call(Generic[_Result]):
         count: The number of requests.
         extra_wait: How many seconds after the timeout a response may still arrive.
         cancel: Called with the tag if the caller stops waiting.
+        is_proposal: Whether the requests are commands, which keep their order.
     """
 
     name: str
@@ -41,6 +42,7 @@ class Call(Generic[_Result]):
     count: int = 1
     extra_wait: float = 0.0
     cancel: Callable[[int], None] | None = None
+    is_proposal: bool = False
 
 
 class Calls:
@@ -94,7 +96,9 @@ class Calls:
 def propose_call(native: Proposer, name: str, proposals: Iterable[Bytes], min_version: int) -> Call[Applied]:
     """Build a proposal call for a group, session or client."""
     batch = list(proposals)
-    return Call(name, lambda tag, end: native.propose(tag, batch, end, min_version), unchanged, len(batch))
+    return Call(
+        name, lambda tag, end: native.propose(tag, batch, end, min_version), unchanged, len(batch), is_proposal=True
+    )
 
 
 def query_call(

@@ -13,10 +13,11 @@ from typing import Any, Protocol, TypeVar
 
 from .. import errors
 from ..types import Applied, Completion, ServerStatus
+from .backlog import when_there_is_room
 from .bridge import Bridge, refuse_in_callback
 from .calls import Call
 from .deadline import Deadline
-from .requests import AsyncBatch, AsyncRequest, BlockingBatch, Futures
+from .requests import AsyncBatch, AsyncRequest, BlockingBatch, Futures, Waiter
 
 _Result = TypeVar("_Result")
 
@@ -39,6 +40,12 @@ class Requester:
         self.bridge = bridge
         self.server = server
 
+    def _send(self, waiter: Waiter, call: Call[Any], timeout: float | None) -> int:
+        """Submit a request without waiting for room in the queue, and return its first tag."""
+        if call.is_proposal:
+            self.bridge.requests.keep_order()
+        return self.bridge.requests.submit(waiter, lambda tag: call.send(tag, timeout))
+
     def wait(self, call: Call[_Result], timeout: float | None) -> _Result:
         """Submit a request and block until it completes."""
         [completion] = self.wait_all(call, timeout)
@@ -48,7 +55,7 @@ class Requester:
         """Submit a request and await its completion."""
         request = AsyncRequest(_total_timeout(call, timeout), self.bridge.grace)
         try:
-            tag = self.bridge.requests.submit(request, lambda tag: call.send(tag, timeout))
+            tag = self._send(request, call, timeout)
             try:
                 completion = await request.future
             except BaseException:
@@ -64,7 +71,12 @@ class Requester:
         if not call.count:
             return []
         batch = BlockingBatch(call.count)
-        tag = self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
+        requests = self.bridge.requests
+        if call.is_proposal:
+            requests.keep_order()
+        tag, timeout = when_there_is_room(
+            lambda left: (requests.submit(batch, lambda tag: call.send(tag, left)), left), timeout
+        )
         try:
             return batch.wait(_total_timeout(call, timeout), self.bridge.grace)
         except BaseException:
@@ -77,7 +89,7 @@ class Requester:
             return []
         batch = AsyncBatch(call.count, timeout, self.bridge.grace)
         try:
-            self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
+            self._send(batch, call, timeout)
             return await batch.future
         finally:
             batch.future.cancel()  # Stops the timeout timer if the future is still pending.
@@ -91,7 +103,7 @@ class Requester:
         if not call.count:
             return []
         batch = Futures(call.count, call.convert)
-        self.bridge.requests.submit(batch, lambda tag: call.send(tag, timeout))
+        self._send(batch, call, timeout)
         return batch.futures
 
     def wait_for_leader(self, timeout: float | None) -> int:

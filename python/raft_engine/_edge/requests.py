@@ -10,6 +10,7 @@ executes atomically. A forked child therefore never inherits a held lock.
 from __future__ import annotations
 
 import asyncio
+import functools
 import itertools
 import threading
 from collections import deque
@@ -21,6 +22,7 @@ from .. import errors
 from .._log import report_unraisable
 from .._native import Gatherer, Reply, resolve
 from ..types import Applied, Completion
+from .backlog import Backlog, queue_is_full
 
 _Result = TypeVar("_Result")
 
@@ -399,6 +401,7 @@ class Requests:
         self._grace = grace
         self._numbers = itertools.count(1)
         self._pending: dict[int, tuple[Waiter, int]] = {}
+        self._backlogs: dict[asyncio.AbstractEventLoop, Backlog] = {}
         gatherer = Gatherer(running_loop, self._pending, self._submit_batch, evaluates)
         self.propose, self.submit_gathered = gatherer.propose, gatherer.flush
         self.wakers = Wakers(self.submit_gathered)
@@ -414,20 +417,55 @@ class Requests:
         commands: list[object],
         futures: list[Reply],
     ) -> None:
-        """Submit a batch. If it is rejected, retry each proposal separately so that no caller gets another's error."""
+        """Submit a batch. It goes to the event loop's backlog if there is one, or if the engine refuses it."""
         if loop.is_closed():
             return
+        submit = functools.partial(self._submit_now, loop, proposer)
+        if (backlog := self._backlogs.get(loop)) is not None:
+            return backlog.add(submit, timeout, commands, futures)
+
+        try:
+            return submit(timeout, commands, futures)
+        except Exception as error:
+            if len(commands) == 1 and not isinstance(error, errors.OverloadedError):
+                return futures[0].set_exception(error)
+
+        for other in list(self._backlogs):
+            if other.is_closed():
+                self._backlogs.pop(other, None)
+        backlog = self._backlogs[loop] = Backlog(loop, functools.partial(self._backlogs.pop, loop))
+        try:
+            backlog.add(submit, timeout, commands, futures)
+        finally:
+            backlog.drain()
+
+    def _submit_now(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        proposer: Proposer,
+        timeout: float | None,
+        commands: list[object],
+        futures: list[Reply],
+    ) -> None:
         batch = Gathered(loop, futures)
         try:
             if timeout is not None:
                 batch.start_timer(timeout, self._grace)
             self.submit(batch, lambda tag: proposer.propose(tag, commands, timeout, 0))
-        except Exception as error:
+        except Exception:
             batch.abandon()
-            if len(commands) == 1:
-                return futures[0].set_exception(error)
-            for command, future in zip(commands, futures):
-                self._submit_batch(loop, proposer, timeout, [command], [future])
+            raise
+
+    def keep_order(self) -> None:
+        """Submit the proposals that this thread has deferred. Raises `OverloadedError` if they have to wait."""
+        self.submit_gathered()
+        if self._backlogs:
+            try:
+                loop = asyncio.get_running_loop()
+            except RuntimeError:
+                return
+            if loop in self._backlogs:
+                raise queue_is_full()
 
     def submit(self, waiter: Waiter, send: Callable[[int], None]) -> int:
         """Register a waiter, submit its requests by calling `send` with the first tag, and return that tag.
