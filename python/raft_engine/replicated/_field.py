@@ -71,7 +71,7 @@ class Field[Seen](ProcessLocal):
         self._current = home.scopes.current.get
         originals = functools.partial(originals_in, home.scopes)
         self._codecs: dict[str, Codec[Any]] = {
-            role: Codec(kind, name, is_key=role == "key", originals=originals) for role, kind in types.items()
+            role: Codec(kind, name, role == "key", originals, home.scopes.recent) for role, kind in types.items()
         }
 
     def watch(self) -> Watch[Seen]:

@@ -23,6 +23,7 @@ def originals_in(scopes: Scopes) -> Originals | None:
 def refusing_changes_in_place(scope: Scope) -> Iterator[None]:
     """Raise TypeError after a migration that has changed a `Json` value in place, including one from `old`."""
     scope.originals = originals = Originals()
+    scope.recent = None  # Those values are not among the new originals.
     with ORIGINALS_OF_OLD.set(originals):
         yield
     originals.refuse_changes()

@@ -12,7 +12,7 @@ from ._agenda import LOG_TIME
 from ._command import Version, encode_call
 from ._exceptions import OUTDATED, PENDING
 from ._fit import Fit
-from ._values import Originals
+from ._values import Originals, Recent
 
 if TYPE_CHECKING:
     from .._native import View
@@ -46,6 +46,7 @@ class Scope:
     finished: tuple[int, ...] = ()
     refusal: SchemaError | None = None
     originals: Originals | None = None  # The `Json` values that the running command has used, if any.
+    recent: Recent | None = None
     has_read_version = False
     _random: random.Random | None = None
 
@@ -59,11 +60,12 @@ class Scope:
         self.fit = fit
         self.unavailable = fit.unavailable
         self.guarded = fit.guarded
+        self.recent = None  # The recorded defaults may have changed.
 
     def begin(self, stamp: tuple[int, int, int], client: str | None = None, timer: int = 0) -> None:
         """Start the next transaction."""
         self.stamp, self.client, self.timer = stamp, client, timer
-        self.method = self.refusal = self.originals = self._random = None
+        self.method = self.refusal = self.originals = self.recent = self._random = None
         self.has_read_version, self.finished = False, ()
 
     @property
@@ -156,6 +158,14 @@ class Scopes:
         """Return the scope that the caller is in."""
         scope = self.current.get()
         return scope if scope is not None and scope.is_open else None
+
+    def recent(self) -> Recent | None:
+        """Return the large values that the caller's scope has decoded, if there is a scope."""
+        if (scope := self.open()) is None:
+            return None
+        if scope.recent is None:
+            scope.recent = Recent()
+        return scope.recent
 
     def suffices(self, consistency: object) -> bool:
         """Return whether a `frozen` block continues the caller's scope, which it does unless it asks for a level."""

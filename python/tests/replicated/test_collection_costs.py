@@ -15,7 +15,7 @@ from operator import delitem, setitem
 from typing import ClassVar
 
 import pytest
-from raft_engine import Dict, List, PriorityQueue, Queue, Rejected, Replicated, Set, SortedDict, command
+from raft_engine import Dict, Json, List, PriorityQueue, Queue, Rejected, Replicated, Set, SortedDict, command, query
 
 SMALL, LARGE = 1_000, 16_000
 
@@ -199,3 +199,42 @@ def test_a_command_that_keeps_replacing_keys_takes_linear_time():
 
     few, many = (lines_executed(lambda n=n: in_command(Store(), lambda s: churn(s, n))) for n in (200, 800))
     assert many < 5 * few
+
+
+class Documents(Replicated):
+    by_name: Dict[str, Json]
+    rows: List[tuple[Json, ...]]
+    config: Json = None
+
+    @command
+    def fill(self, size: int) -> None:
+        self.by_name["a"] = self.config = {str(number): [number] for number in range(size)}
+        self.by_name["b"] = {str(number): [-number] for number in range(size)}
+        self.rows.append(tuple(range(size)))
+
+    def look_up(self, count: int) -> int:
+        return sum(
+            self.by_name["a"][str(at)][0] + self.by_name["b"][str(at)][0] + self.config[str(at)][0] + self.rows[0][at]
+            for at in range(count)
+        )
+
+    @command
+    def in_command(self, count: int) -> int:
+        return self.look_up(count)
+
+    @query
+    def in_query(self, count: int) -> int:
+        return self.look_up(count)
+
+    def in_frozen(self, count: int) -> int:
+        with self.frozen():
+            return self.look_up(count)
+
+
+@pytest.mark.parametrize("how", ["in_frozen", "in_command", "in_query"])
+def test_a_loop_decodes_a_large_value_only_once(how):
+    with Documents() as documents:
+        documents.fill(SMALL)
+        look_up = getattr(documents, how)
+        assert look_up(10) == 90
+        assert lines_executed(lambda: look_up(20)) < 1.5 * lines_executed(lambda: look_up(1))

@@ -287,3 +287,17 @@ def test_a_migration_converts_text_to_json_and_back():
     parsed = upgraded(holding(str, json.dumps(RECORD)), Parsed)
     assert parsed.values == {0: RECORD}
     assert upgraded(parsed, Dumped).values == {0: json.dumps(RECORD)}
+
+
+def test_a_large_value_that_heapq_has_changed_is_not_reused(records):
+    def action(r):
+        heapq.heappop(r.table["a"])
+        return r.table["a"][0]
+
+    run(records, lambda r: r.table.update(a=list(range(1000))))
+    for _ in range(2):
+        with pytest.raises(TypeError, match="heapq"):
+            run(records, action)
+    with records.frozen():
+        heapq.heappop(records.table["a"])
+    assert run(records, lambda r: r.table["a"][0]) == records.table["a"][0] == 0

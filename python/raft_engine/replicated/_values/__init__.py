@@ -16,6 +16,7 @@ from .nesting import MAX_NESTING
 from .order import order_of
 from .originals import Originals
 from .previous import ORIGINALS_OF_OLD, unpack_described, with_every_key
+from .recent import Recent
 from .records import UnresolvedError, hints_of
 from .shape import Description, Packing, encode
 from .sortable import Sortable, write_prefix
@@ -33,6 +34,7 @@ __all__ = [
     "Json",
     "Originals",
     "Packing",
+    "Recent",
     "Since",
     "Sortable",
     "Successors",

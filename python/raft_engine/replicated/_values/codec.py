@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -13,6 +14,7 @@ from .description import adopt, describe, header_of_flat_record, without_default
 from .nesting import is_shallow, too_deep
 from .originals import Originals
 from .parser import Parser, Scope
+from .recent import LARGE_BYTES, Recent
 from .shape import Description, MismatchError, Packing, encode
 
 Encoded = bytes | memoryview | msgspec.Raw
@@ -108,10 +110,16 @@ class Codec[Value](Format):
     """
 
     def __init__(
-        self, kind: Any, place: str, is_key: bool = False, originals: Callable[[], Originals | None] = lambda: None
+        self,
+        kind: Any,
+        place: str,
+        is_key: bool = False,
+        originals: Callable[[], Originals | None] = lambda: None,
+        recent: Callable[[], Recent | None] = lambda: None,
     ) -> None:
-        """For `originals`, see `StoredJson`."""
+        """`recent` returns the values that the caller's scope has decoded. For `originals`, see `StoredJson`."""
         super().__init__(kind, place, Scope(immutable="values of replicated state", is_key=is_key))
+        self._recent = recent
         self.has_json = bool(self._stored_json)
         for shape in self._stored_json:
             shape.place, shape.originals = place, originals
@@ -145,8 +153,11 @@ class Codec[Value](Format):
                 pass  # `pack` explains the problem.
         return encode(self.pack(value, self.packing))
 
-    def decode(self, encoded: Encoded) -> Value:
+    def decode(self, encoded: Encoded, may_reuse: bool = True) -> Value:
         """Decode a stored value. Raises `SchemaError` if this release cannot represent it."""
+        if len(encoded) >= LARGE_BYTES and may_reuse and self.plain_class is None and (recent := self._recent()):
+            return recent.get(self, bytes(encoded), functools.partial(self.decode, encoded, may_reuse=False))
+
         value: Value
         if (native := self._native) is not None:
             try:

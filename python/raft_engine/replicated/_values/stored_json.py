@@ -10,6 +10,7 @@ from .read_only import READ_ONLY, read_only
 from .shape import MismatchError, Packing, Shape, Type, name_of
 
 _SCALARS = frozenset({type(None), bool, int, float, str})
+_KEYS = frozenset({str})
 _ALREADY_VALID = frozenset({type(None), *READ_ONLY.values()})
 
 
@@ -48,13 +49,15 @@ def unpack_json(plain: Any, place: str, originals: Originals | None) -> Any:
     """Return the read-only value for plain data."""
     if type(plain) in _SCALARS:
         return plain
-    if type(plain) is not list and (type(plain) is not dict or not all(type(key) is str for key in plain)):
+    if type(plain) is not list and (type(plain) is not dict or not _KEYS.issuperset(map(type, plain))):
         raise MismatchError(f"Expected `Json`, got `{name_of(type(plain))}`")
 
-    contents = plain.copy()  # A recorded default is shared.
-    for key, item in plain.items() if type(plain) is dict else enumerate(plain):
-        if type(item) not in _SCALARS:
-            contents[key] = unpack_json(item, place, originals)
+    contents = plain
+    if not _SCALARS.issuperset(map(type, plain.values() if type(plain) is dict else plain)):
+        contents = plain.copy()  # A recorded default is shared.
+        for key, item in plain.items() if type(plain) is dict else enumerate(plain):
+            if type(item) not in _SCALARS:
+                contents[key] = unpack_json(item, place, originals)
 
     container = read_only(contents)
     if originals is not None:
