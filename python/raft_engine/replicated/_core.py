@@ -154,7 +154,7 @@ class Core:
 
     def withdraw(self, ticket: int) -> None:
         """Give up the turn of a waiting command."""
-        self.machine.turns.withdraw(ticket)
+        self.machine.withdraw(ticket)
 
     def close(self) -> None:
         """Close the connection to the group."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import threading
 from collections.abc import Awaitable
@@ -12,12 +13,13 @@ from typing import TYPE_CHECKING, Any
 from ..errors import AbortedError, ClosedError, RaftError, Rejected
 from ..evaluation import Evaluated
 from ..machine import Command, Request, Wait
-from ..types import Applied, Freshness, GroupTime
+from ..types import STALE, Applied, Freshness, GroupTime
 from ._agenda import MAX_TIME, local_time, nanoseconds
 from ._core import Core
 from ._exceptions import keeps_its_class, plain_rejection
 from ._member import MemberNode
 from ._timers import Ticker, time_until
+from ._turns import ROUND_SECONDS, withdrawal
 from ._watch import Watch, any_write
 
 if TYPE_CHECKING:
@@ -40,7 +42,7 @@ class MemberCore(Core):
             self._session = node.session()
             self._propose_async = self._session.aio.propose  # type: ignore[method-assign]
             self.reads.attach(node, consistency, float(str(config.settings.get("election_timeout_ms", 0))))
-            self.machine.time = self._time
+            self.machine.time, self.machine.submit = self._time, self._session.propose_submit
             node._requester.bridge.at_end = self._end
             node.recover()
         except BaseException:
@@ -100,7 +102,8 @@ class ClientCore(Core):
         return self.client._connection.native
 
     def withdraw(self, ticket: int) -> None:
-        """Do nothing, because the client cancels the query."""
+        with contextlib.suppress(RaftError):
+            self.client.query_submit(withdrawal(ticket, 0), STALE, ROUND_SECONDS)
 
     def close(self) -> None:
         self.close_holdings()

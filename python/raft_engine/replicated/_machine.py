@@ -6,6 +6,7 @@ snapshots and digests, and calls the corresponding methods here only during an i
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import io
 import logging
@@ -17,7 +18,7 @@ import msgspec
 
 from .._edge.bridge import Change, StoreMachine, describe
 from .._native import Store, View
-from ..errors import Rejected, SchemaError
+from ..errors import RaftError, Rejected, SchemaError
 from ..evaluation import Evaluated
 from ..machine import Command, Request, SnapshotReader, Wait, applying
 from ..types import STALE, Deadline, Event, Freshness, GroupTime
@@ -43,7 +44,7 @@ from ._import import NOT_SWITCHED, Import
 from ._import_state import PROGRESS, UNDECLARED
 from ._release import Release, unknown_command, with_version
 from ._scope import Scope
-from ._turns import TURN, Turns, note_served
+from ._turns import TURN, WITHDRAW, Turns, note_served, withdrawal
 from ._upgrade import upgrade
 from ._values import encode
 
@@ -76,6 +77,7 @@ class Machine(StoreMachine):
         has_switched: Returns whether the group evaluates.
         record_again: Asks the member's `Keeper` to record the release. Other objects have none.
         turns: Tells the callers of waiting commands when to propose them.
+        submit: Proposes a command without waiting. Only a member has this.
         time: Returns the times that a command would have now, if they are known.
     """
 
@@ -89,6 +91,7 @@ class Machine(StoreMachine):
         self.has_switched: Callable[[], bool] = lambda: True
         self.record_again: Callable[[], None] | None = None
         self.turns = Turns(store, self._try)
+        self.submit: Callable[[bytes], object] | None = None
         self.time: Callable[[], GroupTime | None] = lambda: None
         self._result_limit = _RESULT_BYTES
         self._release = release
@@ -173,6 +176,9 @@ class Machine(StoreMachine):
         """Run a call that is not one of the application's commands."""
         if (result := scope.view.renew(command.data, command._stamp)) is not None:
             return Evaluated(scope.view.commit(None), result)
+        if call.name == WITHDRAW and call.version and scope.client is None:
+            note_served(scope.view, call)
+            return Evaluated(scope.view.commit(None))
         if call.name.startswith(".") and call.version:
             has_migrated = self._keep(scope, call)
             return Evaluated(scope.view.commit(scope.stamp if has_migrated else None))
@@ -355,6 +361,12 @@ class Machine(StoreMachine):
             is_turn = False
         return encode((is_turn, request.waited_through > 0))
 
+    def withdraw(self, ticket: int) -> None:
+        """Note that the caller of a waiting command has left. If it had a turn, wake the callers behind it."""
+        if self.turns.withdraw(ticket) and self.submit is not None and self.has_switched():
+            with contextlib.suppress(RaftError):  # They ask again anyway when their round ends.
+                self.submit(withdrawal(ticket, FIRST_VERSION))
+
     def _reply(self, data: bytes, client: str | None, view: View) -> bytes:
         try:
             return encode((None, 0, self._answer(decode_call(data, "query"), client, view)))
@@ -366,6 +378,9 @@ class Machine(StoreMachine):
         fit = self._release.fit(view)
         if call.name == ".version":
             return _answer_version(call, fit.catalog.version or self._release.version)
+        if call.name == WITHDRAW:
+            self.withdraw(call.ticket)
+            return encode(None)
         if fit.refusal is not None:
             raise SchemaError(f"this member cannot answer queries: {fit.refusal}", PENDING)
 

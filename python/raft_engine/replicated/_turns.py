@@ -8,7 +8,9 @@ because the leader runs the command like any other.
 from __future__ import annotations
 
 import copy
+import threading
 import time
+from collections import OrderedDict
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -17,9 +19,13 @@ from .._native import Store, View
 from ._command import Call
 from ._field import Waiting
 from ._keys import ONLY_KEY
+from ._values import encode
 
 TURN = ".turn"
 """The name of the query, whose only argument is the call."""
+
+WITHDRAW = ".withdraw"
+"""The query with which a client gives up a ticket, and the command with which a member passes its turn on."""
 
 SERVED = ".served"
 """The table to which a call writes its ticket, which tells the member that its promise has been kept."""
@@ -33,6 +39,8 @@ ROUND_SECONDS = 2.0
 _PROMISE_SECONDS = 0.5
 # Once a call has had to wait, its equals do too for this long, unless the state or the promises change.
 _VERDICT_SECONDS = 0.1
+# The arguments of these built-in commands differ among callers, but do not decide whether they have to wait.
+_EQUAL_CALLS = (".claim_next", ".acquire")
 
 
 class _Promise(NamedTuple):
@@ -45,6 +53,11 @@ class _Verdict(NamedTuple):
     question: tuple[object, ...]
     waiting: Waiting
     until: float
+
+
+def withdrawal(ticket: int, version: int) -> bytes:
+    """Encode a call of `WITHDRAW`. A query has version 0."""
+    return encode((WITHDRAW, version, (), None, None, ticket))
 
 
 def note_served(view: View, call: Call) -> None:
@@ -61,7 +74,8 @@ class Turns:
         self._store = store
         self._try_call = try_call
         self._promised: dict[int, _Promise] = {}
-        self._withdrawn: dict[int, float] = {}
+        self._withdrawn: OrderedDict[int, float] = OrderedDict()  # When to forget each caller that has left.
+        self._withdrawing = threading.RLock()  # The garbage collector can end a caller at any point.
         # The state with the promised writes, and the revision that it started from.
         self._draft: tuple[View, int] | None = None
         self._verdict: _Verdict | None = None
@@ -75,21 +89,23 @@ class Turns:
             if ticket == call.ticket or promise.until < now or ticket in self._withdrawn
         ]
         self._drop(broken)
-        if self._withdrawn and self._is_withdrawn(call.ticket, now):
+        if call.ticket in self._withdrawn:
             return False
 
-        # The arguments of `claim_next` differ, but do not decide whether there is an item.
-        question = revision, client, call.name, call.name.endswith(".claim_next") or bytes(call.values)
+        question = revision, client, call.name, call.name.endswith(_EQUAL_CALLS) or bytes(call.values)
         if self._verdict is not None and self._verdict.question == question and now < self._verdict.until:
             raise self._verdict.waiting.with_traceback(None)
 
         if self._draft is None or self._draft[1] != revision:
             view = self._store.view()
-            self._drop([ticket for ticket, promise in self._promised.items() if not self._keeps(view, promise)])
+            promises = self._promised.items()
+            self._drop([ticket for ticket, (made, caller, _) in promises if not self._succeeds(view, made, caller)])
             self._draft = view, revision
         try:
             self._try_call(self._draft[0], call, client)
         except Waiting as waiting:
+            if self._promised and self._succeeds(self._store.view(), call, client):
+                waiting.prefix = b""  # Only a promise is in the way, so any change wakes the call, even `WITHDRAW`.
             self._verdict = _Verdict(question, copy.copy(waiting), now + _VERDICT_SECONDS)
             if not self._promised:
                 self._draft = None  # Do not keep an old state in memory.
@@ -100,9 +116,9 @@ class Turns:
         self._store.set_watched(SERVED, True)
         return True
 
-    def _keeps(self, view: View, promise: _Promise) -> bool:
+    def _succeeds(self, view: View, call: Call, client: str | None) -> bool:
         try:
-            self._try_call(view, promise.call, promise.client)
+            self._try_call(view, call, client)
         except Waiting:
             return False
         return True
@@ -118,11 +134,11 @@ class Turns:
         """Forget the promises that have been kept."""
         self._drop([int.from_bytes(new) for table, _, _, new in changes if table == SERVED and new])
 
-    def withdraw(self, ticket: int) -> None:
-        """Note that a caller in this process has left. The engine still runs its query until the round ends."""
-        self._withdrawn[ticket] = time.monotonic() + 2 * ROUND_SECONDS
-
-    def _is_withdrawn(self, ticket: int, now: float) -> bool:
-        for other in [other for other, until in self._withdrawn.copy().items() if until < now]:
-            del self._withdrawn[other]
-        return self._withdrawn.pop(ticket, None) is not None
+    def withdraw(self, ticket: int) -> bool:
+        """Note that a caller has left, whose query may still run until the round ends. Return whether it had a turn."""
+        with self._withdrawing:
+            now = time.monotonic()
+            self._withdrawn.setdefault(ticket, now + 2 * ROUND_SECONDS)
+            while next(iter(self._withdrawn.values()), now) < now:
+                self._withdrawn.popitem(last=False)
+        return ticket in self._promised

@@ -159,9 +159,43 @@ async def test_a_job_costs_idle_workers_at_most_two_commands(cluster, monkeypatc
         await asyncio.gather(*(members[0].submit.aio(job) for job in jobs))
         assert sorted([await asyncio.wait_for(finished.get(), SECONDS) for _ in jobs]) == jobs
 
+    before_cancelling = len(logged)
     for worker in workers:
         worker.cancel()
     await asyncio.wait(workers)
     for office in offices:
         await office.leave.aio()
-    assert len(logged) - len(offices) == 5 + 5 * (2 if how == "claim" else 1)
+    # A follower that lags behind may have promised a turn to a worker that is then canceled.
+    late = [call for call in logged[before_cancelling:] if b".withdraw" not in call.data]
+    assert before_cancelling + len(late) - len(offices) == 5 + 5 * (2 if how == "claim" else 1)
+
+
+@pytest.mark.parametrize("where", ["client", "member"])
+@pytest.mark.parametrize("arrives", ["before", "afterward"])
+async def test_the_turn_of_a_cancelled_caller_passes_to_the_next(cluster, monkeypatch, where, arrives):
+    monkeypatch.setattr(raft_engine.replicated._turns, "_PROMISE_SECONDS", 100 * SECONDS)
+    monkeypatch.setattr(raft_engine.replicated._waiting, "ROUND_SECONDS", 100 * SECONDS)
+    office = member = open_shop(cluster, Office, 1, cluster.addresses(1), client_listen=(port := cluster.address()))
+    if where == "client":
+        office = cluster.enter_context(raft_engine.connect(Office, [port], cluster="shop"))
+    await office.submit.aio(5)
+
+    has_turn, propose = asyncio.Event(), raft_engine.replicated._waiting._propose
+
+    async def hang_once(*arguments):
+        if not has_turn.is_set():
+            has_turn.set()
+            await asyncio.Event().wait()
+        return await propose(*arguments)
+
+    monkeypatch.setattr(raft_engine.replicated._waiting, "_propose", hang_once)
+    TRIED.clear()
+    first = asyncio.create_task(office.next_job.aio(1))
+    await has_turn.wait()
+    if arrives == "afterward":
+        first.cancel()
+    second = asyncio.create_task(office.next_job.aio(2))
+    await asyncio.to_thread(until, lambda: 2 in TRIED, "the second worker to ask")
+    first.cancel()
+    assert await asyncio.wait_for(second, SECONDS) == 5
+    assert list(member.done) == [5]
