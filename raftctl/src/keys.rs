@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use raft_coordination::{Error, Item, Kv, LeaseState, LockState, Op};
 use raft_engine::{ClientConfig, GroupId};
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use crate::arguments::{ClientPort, Keys, Locks, Target};
@@ -169,7 +170,7 @@ fn show_lock(lock: &LockState, holder: &LeaseState, output: Output) -> Result<Ex
     let waiters =
         lock.waiters.iter().map(|waiter| json!({ "client": waiter.client, "age_ms": waiter.age.as_millis() as u64 }));
     let json = json!({
-        "value": value_as_json(&lock.value), "token": holder.id, "client": holder.client,
+        "value": TextOrBytes(&lock.value), "token": holder.id, "client": holder.client,
         "age_ms": holder.age.as_millis() as u64, "ttl_ms": holder.ttl.as_millis() as u64, "revoked": holder.is_revoked,
         "waiters": Vec::from_iter(waiters), "waiter_count": lock.waiter_count,
     });
@@ -202,14 +203,21 @@ fn text(value: &[u8]) -> String {
     str::from_utf8(value).map_or_else(|_| value.escape_ascii().to_string(), plain)
 }
 
-/// Returns a JSON string if the value is valid UTF-8, and an array of bytes otherwise.
-pub(crate) fn value_as_json(value: &[u8]) -> Value {
-    str::from_utf8(value).map_or_else(|_| json!(value), |text| json!(text))
+/// Serializes as a string if the bytes are valid UTF-8, and as an array of numbers otherwise.
+pub(crate) struct TextOrBytes<'a>(pub(crate) &'a [u8]);
+
+impl Serialize for TextOrBytes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match str::from_utf8(self.0) {
+            Ok(text) => text.serialize(serializer),
+            Err(_) => self.0.serialize(serializer),
+        }
+    }
 }
 
 fn as_json(item: &Item) -> Value {
     let Item { key, value, revision, created, lease, is_lock, is_deleted, .. } = item;
-    let value = value_as_json(value);
+    let value = TextOrBytes(value);
     json!({
         "key": key, "value": value, "revision": revision, "created": created, "lease": lease, "lock": is_lock,
         "deleted": is_deleted,

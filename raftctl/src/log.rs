@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use raft_engine::GroupId;
 use raft_engine::offline::{self, CommandOutcome, HistoryRecord, HistoryRecordKind};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::arguments::{Decoding, LogOptions};
-use crate::keys::value_as_json;
+use crate::keys::TextOrBytes;
 use crate::output::{Exit, Failure, Output, plain, quoted, unwritable};
 
 /// Commands are shortened to this many characters, except in JSON.
@@ -50,8 +50,11 @@ pub(crate) fn log(options: &LogOptions, group: GroupId, output: Output) -> Resul
         writeln!(out, "{}", line("REVISION", "TIME", "CLIENT", "COMMAND")).map_err(unwritable)?;
     }
     let mut show = |record: &HistoryRecord| {
-        let text = if output.is_json { record_json(record, *decode).to_string() } else { record_line(record, *decode) };
-        writeln!(out, "{}", text.trim_end()).map_err(unwritable)
+        let written = match output.is_json {
+            true => serde_json::to_writer(&mut out, &JsonRecord::new(record, *decode)).map_err(io::Error::from),
+            false => out.write_all(record_line(record, *decode).trim_end().as_bytes()),
+        };
+        written.and_then(|()| out.write_all(b"\n")).map_err(unwritable)
     };
 
     let mut latest = VecDeque::new();
@@ -204,18 +207,48 @@ fn start_of(data: &[u8], decoded: Option<String>) -> String {
     }
 }
 
-fn record_json(record: &HistoryRecord, decode: Decoding) -> Value {
-    let mut value = json!({
-        "revision": record.revision, "time": known_time(record), "client": record.client,
-        "kind": kind_name(record.kind), "committed": record.is_committed,
-        "term": record.position.term, "index": record.position.index,
-        "data": value_as_json(&record.data), "decoded": decoded(record, decode),
-    });
-    if let Some((outcome, result)) = &record.evaluated {
-        value["result"] = json!(value_as_json(result));
-        value["rejection_code"] = if let CommandOutcome::Rejected(code) = outcome { json!(code) } else { Value::Null };
+/// A line of `raftctl log --json`.
+#[derive(Serialize)]
+struct JsonRecord<'a> {
+    revision: u64,
+    time: Option<String>,
+    client: Option<&'a str>,
+    kind: &'static str,
+    committed: bool,
+    term: u64,
+    index: u64,
+    data: TextOrBytes<'a>,
+    decoded: Option<String>,
+    #[serde(flatten)]
+    evaluated: Option<JsonOutcome<'a>>,
+}
+
+/// The additional fields of a command that ran on the leader.
+#[derive(Serialize)]
+struct JsonOutcome<'a> {
+    result: TextOrBytes<'a>,
+    rejection_code: Option<i32>,
+}
+
+impl<'a> JsonRecord<'a> {
+    fn new(record: &'a HistoryRecord, decode: Decoding) -> Self {
+        let evaluated = record.evaluated.as_ref().map(|(outcome, result)| JsonOutcome {
+            result: TextOrBytes(result),
+            rejection_code: if let CommandOutcome::Rejected(code) = outcome { Some(*code) } else { None },
+        });
+        Self {
+            revision: record.revision,
+            time: known_time(record),
+            client: record.client.as_deref(),
+            kind: kind_name(record.kind),
+            committed: record.is_committed,
+            term: record.position.term,
+            index: record.position.index,
+            data: TextOrBytes(&record.data),
+            decoded: decoded(record, decode),
+            evaluated,
+        }
     }
-    value
 }
 
 #[deny(clippy::wildcard_enum_match_arm)]

@@ -135,7 +135,7 @@ pub(crate) fn plain(text: impl Display) -> String {
     let mut escaped = String::new();
     for letter in text.to_string().chars() {
         match letter {
-            '\'' | '"' | '\\' => escaped.push(letter),
+            ' '..='~' => escaped.push(letter),
             _ => escaped.extend(letter.escape_debug()),
         }
     }

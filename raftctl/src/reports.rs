@@ -34,7 +34,7 @@ pub(crate) fn members(target: &Target, output: Output) -> Result<Exit, Failure> 
         rows.push(vec![server, address.clone(), role.into(), priority.to_string(), metadata(member)]);
         json.push(json!({
             "id": id.0, "name": name, "address": address, "role": role, "priority": priority,
-            "metadata": crate::keys::value_as_json(&member.metadata),
+            "metadata": crate::keys::TextOrBytes(&member.metadata),
         }));
     }
 
