@@ -90,6 +90,9 @@ impl Endpoint {
                 StorageEvent::DirectoryRefused => {}
                 // An initial member reports that it is empty only after its promise is durable.
                 StorageEvent::Promised => self.for_each_group(now, |group, _| group.ask_at = now),
+                // The I/O layer of a closing server interrupts the filling of spare files.
+                StorageEvent::Lacking { what: ResourceShortage::Spare, .. } | StorageEvent::Capacity { .. }
+                    if self.shared.server.is_closed => {}
                 StorageEvent::Lacking { what, error } => self.shared.warn(match what {
                     ResourceShortage::Space => {
                         format!("{error}: operations that need disk space are paused and will be retried")

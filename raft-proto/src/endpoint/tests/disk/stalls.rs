@@ -140,3 +140,34 @@ fn a_single_server_leads_again_when_its_disk_responds() {
     cluster.settle();
     assert!(matches!(cluster.propose_and_settle(1, b"next"), Some(End::Applied(..))));
 }
+
+#[test]
+fn a_closing_server_does_not_warn_about_the_spare_file_that_it_stops_filling() {
+    let mut cluster = Cluster::new(1);
+    let id = cluster.wait_for_leader();
+    cluster.slow_jobs = Some((id, Vec::new()));
+    let fills = |(_, work): &(_, DiskWork)| {
+        matches!(work, DiskWork::Job(steps)
+            if matches!(steps[0], DiskStep::CreateBlank { .. } | DiskStep::WriteBlank { .. }))
+    };
+    let (fill, _) = (0..1_000)
+        .find_map(|_| {
+            cluster.propose_and_settle(id, &[7; 5_000]);
+            cluster.slow_jobs.as_ref()?.1.iter().find(|job| fills(job)).cloned()
+        })
+        .expect("a spare file is filled");
+
+    // The log stays open until it has written the second command.
+    cluster.slow_log = Some((id, Vec::new()));
+    cluster.propose_and_settle(id, b"being written");
+    cluster.propose_and_settle(id, b"waiting");
+    cluster.handle(id, Event::Close);
+    cluster.flush(id);
+
+    let file = crate::types::FileName("spare".into());
+    let error = crate::types::DiskError { action: "write", file, message: "the server is closing".into() };
+    cluster.handle(id, Event::Disk { id: fill, result: Err(error) });
+    let effects = cluster.flush(id);
+    let is_warning = |effect: &Effect| matches!(effect, Effect::HostEvent(HostEvent::Warning { .. }));
+    assert!(!effects.iter().any(is_warning), "{effects:?}");
+}
