@@ -8,6 +8,7 @@ use raft_proto::endpoint::is_file_of_log;
 use raft_proto::offline::{HistoryRecord, LogReader, Recovered, Recovery, RewindRequest};
 use raft_proto::types::{FileName, GroupId, Index, ReadFiles, RecoveryOptions, Revision};
 
+use super::live_files::LiveFiles;
 use super::offline::{
     OfflineError, check_not_saved_copy, guarded, lock_directory, lock_directory_with, remove_incomplete_copy,
     run_recovery, save_copy,
@@ -21,7 +22,7 @@ use crate::os::sys::SurvivesFileLimit;
 /// An iterator over the records in a group's log, returned by [`read_history`]. It ends after the first error.
 pub struct History {
     path: PathBuf,
-    files: DirectoryFiles,
+    files: LiveFiles,
     group: GroupId,
     from: Revision,
     reader: LogReader,
@@ -35,7 +36,7 @@ pub struct History {
 /// How often a step is attempted while a running server keeps replacing the files that it needs.
 const MAX_ATTEMPTS: usize = 20;
 
-fn file_names(files: &mut DirectoryFiles) -> Vec<FileName> {
+fn file_names(files: &mut LiveFiles) -> Vec<FileName> {
     let mut names = Vec::from_iter(files.list().into_iter().flatten().map(|(name, _)| name));
     names.sort_unstable();
     names
@@ -44,7 +45,7 @@ fn file_names(files: &mut DirectoryFiles) -> Vec<FileName> {
 /// Opens a reader, and returns it with the names of the files that it may use.
 fn open_reader(
     path: &Path,
-    files: &mut DirectoryFiles,
+    files: &mut LiveFiles,
     group: GroupId,
     from: Revision,
 ) -> Result<(LogReader, Vec<FileName>), OfflineError> {
@@ -120,7 +121,7 @@ impl Iterator for History {
 /// # Errors
 /// Fails if the directory cannot be read, belongs to a witness, or does not contain the group.
 pub fn read_history(directory: &Path, group: GroupId, from: Revision) -> Result<History, OfflineError> {
-    let mut files = DirectoryFiles::new(Directory::open(directory)?);
+    let mut files = LiveFiles::new(DirectoryFiles::new(Directory::open(directory)?));
     let (reader, file_names) = open_reader(directory, &mut files, group, from)?;
     Ok(History { path: directory.into(), files, group, from, reader, file_names, last: None, has_failed: false })
 }

@@ -10,6 +10,7 @@ mod futures;
 pub(crate) mod group;
 pub(crate) mod history;
 mod listener;
+mod live_files;
 pub(crate) mod offline;
 mod offline_disk;
 mod placement;

@@ -14,3 +14,4 @@ pub use self::recovery::{
 };
 pub use self::refusal::RecoveryRefusal;
 pub use self::report::{DirectoryReport, GroupReport, inspect, inspect_in};
+pub use crate::storage::is_retired_snapshot;

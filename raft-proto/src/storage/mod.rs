@@ -65,7 +65,7 @@ pub(crate) use self::format::backup::{AbsentGroups, BackupHead, BackupWriter};
 pub use self::format::backup::{BackupFile, BackupGroup, BackupPart, BackupReader, BackupReport, InvalidBackup};
 pub use self::format::key::DirectoryKey;
 pub use self::format::listing::{Extent, ListedFile, Listing, Packer};
-pub use self::format::names::is_ours as is_file_of_log;
+pub use self::format::names::{is_ours as is_file_of_log, is_retired_snapshot};
 pub use self::format::record::{Record, RecordNumber, WriteNumber};
 pub use self::format::snapshot_file::SnapshotReader;
 pub use self::history::HistoryLimits;

@@ -87,6 +87,11 @@ pub(crate) fn retired(file: &FileName) -> Option<(u64, u64, FileName)> {
         .then_some((number, at_s, original))
 }
 
+/// Whether `file` is the name that `snapshot` has in the history. Only a snapshot's name identifies its contents.
+pub fn is_retired_snapshot(file: &FileName, snapshot: &FileName) -> bool {
+    stored_snapshot(snapshot).is_some() && retired(file).is_some_and(|(.., original)| original == *snapshot)
+}
+
 /// Parses the group and last included index from the name of a stored snapshot. Returns `None` for other files.
 pub(crate) fn stored_snapshot(file: &FileName) -> Option<(GroupId, Index)> {
     let mut parts = file.0.strip_prefix("snapshot-")?.split('-');
