@@ -159,9 +159,10 @@ class Scopes:
         scope = self.current.get()
         return scope if scope is not None and scope.is_open else None
 
-    def recent(self) -> Recent | None:
-        """Return the large values that the caller's scope has decoded, if there is a scope."""
-        if (scope := self.open()) is None:
+    def recent(self, has_json: bool) -> Recent | None:
+        """Return the large values that the caller's scope has decoded, if it may use them again."""
+        # Only a command notices if `heapq` changes a `Json` value.
+        if (scope := self.open()) is None or (has_json and scope.stamp is None):
             return None
         if scope.recent is None:
             scope.recent = Recent()

@@ -16,6 +16,7 @@ from typing import ClassVar
 
 import pytest
 from raft_engine import Dict, Json, List, PriorityQueue, Queue, Rejected, Replicated, Set, SortedDict, command, query
+from raft_engine.replicated._values import Codec
 
 SMALL, LARGE = 1_000, 16_000
 
@@ -203,38 +204,39 @@ def test_a_command_that_keeps_replacing_keys_takes_linear_time():
 
 class Documents(Replicated):
     by_name: Dict[str, Json]
-    rows: List[tuple[Json, ...]]
+    rows: List[tuple[tuple[int, int], ...]]
     config: Json = None
 
     @command
     def fill(self, size: int) -> None:
         self.by_name["a"] = self.config = {str(number): [number] for number in range(size)}
         self.by_name["b"] = {str(number): [-number] for number in range(size)}
-        self.rows.append(tuple(range(size)))
-
-    def look_up(self, count: int) -> int:
-        return sum(
-            self.by_name["a"][str(at)][0] + self.by_name["b"][str(at)][0] + self.config[str(at)][0] + self.rows[0][at]
-            for at in range(count)
-        )
+        self.rows.append(tuple((number, 0) for number in range(size)))
 
     @command
     def in_command(self, count: int) -> int:
-        return self.look_up(count)
+        keys = map(str, range(count))
+        return sum(self.by_name["a"][key][0] + self.by_name["b"][key][0] + self.config[key][0] for key in keys)
 
     @query
     def in_query(self, count: int) -> int:
-        return self.look_up(count)
+        return sum(self.rows[0][at][0] for at in range(count))
 
     def in_frozen(self, count: int) -> int:
         with self.frozen():
-            return self.look_up(count)
+            return sum(self.rows[0][at][0] for at in range(count))
 
 
 @pytest.mark.parametrize("how", ["in_frozen", "in_command", "in_query"])
-def test_a_loop_decodes_a_large_value_only_once(how):
+def test_a_loop_decodes_a_large_value_only_once(how, monkeypatch):
+    decoded, decode = [], Codec.decode
+
+    def counted(codec, encoded, may_reuse=True):
+        decoded.append(may_reuse)
+        return decode(codec, encoded, may_reuse)
+
+    monkeypatch.setattr(Codec, "decode", counted)
     with Documents() as documents:
         documents.fill(SMALL)
-        look_up = getattr(documents, how)
-        assert look_up(10) == 90
-        assert lines_executed(lambda: look_up(20)) < 1.5 * lines_executed(lambda: look_up(1))
+        assert getattr(documents, how)(10) == 45
+    assert decoded.count(False) == (3 if how == "in_command" else 1)

@@ -300,4 +300,5 @@ def test_a_large_value_that_heapq_has_changed_is_not_reused(records):
             run(records, action)
     with records.frozen():
         heapq.heappop(records.table["a"])
+        assert len(records.table["a"]) == 1000
     assert run(records, lambda r: r.table["a"][0]) == records.table["a"][0] == 0

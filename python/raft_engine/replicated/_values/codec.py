@@ -115,7 +115,7 @@ class Codec[Value](Format):
         place: str,
         is_key: bool = False,
         originals: Callable[[], Originals | None] = lambda: None,
-        recent: Callable[[], Recent | None] = lambda: None,
+        recent: Callable[[bool], Recent | None] = lambda has_json: None,
     ) -> None:
         """`recent` returns the values that the caller's scope has decoded. For `originals`, see `StoredJson`."""
         super().__init__(kind, place, Scope(immutable="values of replicated state", is_key=is_key))
@@ -155,7 +155,8 @@ class Codec[Value](Format):
 
     def decode(self, encoded: Encoded, may_reuse: bool = True) -> Value:
         """Decode a stored value. Raises `SchemaError` if this release cannot represent it."""
-        if len(encoded) >= LARGE_BYTES and may_reuse and self.plain_class is None and (recent := self._recent()):
+        is_large = len(encoded) >= LARGE_BYTES and self.plain_class is None
+        if is_large and may_reuse and (recent := self._recent(self.has_json)):
             return recent.get(self, bytes(encoded), functools.partial(self.decode, encoded, may_reuse=False))
 
         value: Value

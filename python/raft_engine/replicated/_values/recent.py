@@ -12,10 +12,7 @@ _MAX_VALUES = 8
 
 
 class Recent:
-    """The large values that one command, query or `frozen` block has used last.
-
-    They are not shared any further, because a function such as `heapq.heappush` can change a read-only list.
-    """
+    """The large values that one command, query or `frozen` block has used last."""
 
     def __init__(self) -> None:
         self._values: tuple[tuple[object, bytes, Any], ...] = ()
