@@ -232,8 +232,8 @@ class Machine(StoreMachine):
             return FINISHED + encode((scope.finished, result))
         return result
 
-    def _try(self, view: View, call: Call, client: str | None) -> None:
-        """Run a call on a copy of the state, and raise only `Waiting`. The leader reports any other exception."""
+    def _try(self, view: View, call: Call, client: str | None) -> bool:
+        """Run a call on a copy of the state, and return whether it succeeded. Raises only `Waiting`."""
         revision, *times = view.stamp
         log_time, wall_time = map(max, times, self.time() or times)
         with self._scopes.enter(Scope(view, self._release.fit(view))) as scope:
@@ -241,10 +241,12 @@ class Machine(StoreMachine):
             try:
                 self._call(scope, call)
                 view.commit(stamp)
+                return True
             except BaseException as error:
                 view.roll_back()
                 if isinstance(_failure_of_the_call(error), Waiting) and scope.refusal is None:
                     raise
+                return False
 
     def _keep(self, scope: Scope, call: Call) -> bool:
         """Run a command of a `Keeper`, and return whether it has run a migration."""

@@ -69,8 +69,8 @@ def note_served(view: View, call: Call) -> None:
 class Turns:
     """The promises of one member. Only `withdraw` may be called concurrently with the other methods."""
 
-    def __init__(self, store: Store, try_call: Callable[[View, Call, str | None], None]) -> None:
-        """`try_call` commits the writes of a call to a view, or raises `Waiting`."""
+    def __init__(self, store: Store, try_call: Callable[[View, Call, str | None], bool]) -> None:
+        """`try_call` commits the writes of a call to a view, returns False if it fails, or raises `Waiting`."""
         self._store = store
         self._try_call = try_call
         self._promised: dict[int, _Promise] = {}
@@ -102,7 +102,7 @@ class Turns:
             self._drop([ticket for ticket, (made, caller, _) in promises if not self._succeeds(view, made, caller)])
             self._draft = view, revision
         try:
-            self._try_call(self._draft[0], call, client)
+            has_succeeded = self._try_call(self._draft[0], call, client)
         except Waiting as waiting:
             if self._promised and self._succeeds(self._store.view(), call, client):
                 waiting.prefix = b""  # Only a promise is in the way, so any change wakes the call, even `WITHDRAW`.
@@ -111,6 +111,10 @@ class Turns:
                 self._draft = None  # Do not keep an old state in memory.
             raise
 
+        if not has_succeeded:  # The leader reports the exception.
+            self._draft = self._draft if self._promised else None
+            return True
+
         self._verdict = None
         self._promised[call.ticket] = _Promise(call, client, now + _PROMISE_SECONDS)
         self._store.set_watched(SERVED, True)
@@ -118,10 +122,9 @@ class Turns:
 
     def _succeeds(self, view: View, call: Call, client: str | None) -> bool:
         try:
-            self._try_call(view, call, client)
+            return self._try_call(view, call, client)
         except Waiting:
             return False
-        return True
 
     def _drop(self, tickets: list[int]) -> None:
         for ticket in tickets:

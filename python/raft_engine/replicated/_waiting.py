@@ -14,7 +14,6 @@ from ..errors import (
     BootstrappingError,
     NotLeaderError,
     OverloadedError,
-    Rejected,
     RequestTimeoutError,
     UnavailableError,
 )
@@ -88,7 +87,7 @@ async def propose_when_ready(steps: Steps, data: bytes, habit: Habit, deadline: 
             hesitation, has_waited = min(2 * hesitation or _HESITATION_SECONDS, _MAX_HESITATION_SECONDS), True
             if deadline.is_over():
                 raise _cannot_proceed(call)
-    except CannotProceedError, Rejected:
+    except CannotProceedError:
         raise
     except BaseException:
         steps.core.withdraw(call.ticket)

@@ -199,3 +199,11 @@ async def test_the_turn_of_a_cancelled_caller_passes_to_the_next(cluster, monkey
     first.cancel()
     assert await asyncio.wait_for(second, SECONDS) == 5
     assert list(member.done) == [5]
+
+
+def test_a_call_that_fails_is_promised_nothing(cluster):
+    office = open_shop(cluster, Office, 1, cluster.addresses(1))
+    office.leave()
+    with pytest.raises(ValueError, match="needs a name"):
+        office.sit("", timeout=SECONDS)
+    assert not office._core.machine.turns._promised
