@@ -144,11 +144,14 @@ class _Connection:
         """Make a blocking call of the native client, after any requests that this thread has deferred."""
         refuse_in_callback(name)
         poller = self._poller()
-        if poller.is_needed:
-            requests = poller.requester.bridge.requests
-            (requests.keep_order if name == "propose" else requests.submit_gathered)()
 
-        code, detail, revision, term = when_there_is_room(call, timeout)
+        def attempt(left: float | None) -> _Row:
+            if poller.is_needed:
+                requests = poller.requester.bridge.requests
+                (requests.keep_order if name == "propose" else requests.submit_gathered)()
+            return call(left)
+
+        code, detail, revision, term = when_there_is_room(attempt, timeout)
         if code:
             raise failure(code, detail)
         return Applied(detail, revision, term)

@@ -75,7 +75,8 @@ class Session(_Proposer):
 class AsyncSession(_Proposer):
     """The asyncio interface to a `Session`, available as `Session.aio`.
 
-    Canceling a task only stops the wait. The session continues to retry the command.
+    Canceling a task only stops the wait. The session continues to retry the command, unless that was still waiting for
+    room in the submission queue.
     """
 
     async def propose(self, data: Bytes, timeout: float | None = None, *, min_version: int = 0) -> Applied:

@@ -69,14 +69,24 @@ async def test_a_task_that_gives_up_while_it_waits_is_not_applied(proposer, mach
 
 async def test_no_command_of_the_same_thread_overtakes_a_waiting_task(proposer, machine):
     tasks = await start(proposer, commands := numbered(4, 300_000))
-    for propose in (proposer.propose, proposer.propose_submit, lambda data: proposer.propose_many([data])):
-        with pytest.raises(OverloadedError):
-            propose(b"overtakes")
+    with pytest.raises(OverloadedError):
+        proposer.propose_submit(b"overtakes")
+    with pytest.raises(OverloadedError):
+        proposer.propose(b"overtakes", timeout=0.05)
 
     machine.gate.set()
-    await asyncio.gather(*tasks)
     proposer.propose(b"last", SECONDS)
+    await asyncio.gather(*tasks)
     assert machine.applied == [*commands, b"last"]
+
+
+def test_a_blocking_call_follows_the_waiting_tasks_of_a_paused_loop(proposer, machine):
+    with asyncio.Runner() as runner:
+        tasks = runner.run(start(proposer, commands := numbered(4, 300_000)))
+        machine.gate.set()
+        proposer.propose(b"last", SECONDS)
+        assert machine.applied == [*commands, b"last"]
+        assert not runner.run(asyncio.wait(tasks, timeout=SECONDS))[1]
 
 
 async def test_closing_ends_the_wait(node, proposer, machine):

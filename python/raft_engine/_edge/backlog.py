@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 from collections import deque
 from collections.abc import Buffer, Callable
@@ -46,12 +47,18 @@ class _Proposal(NamedTuple):
 
 
 class Backlog:
-    """The waiting proposals of one event loop. Each is submitted by itself, so that no caller gets another's error."""
+    """The waiting proposals of one event loop. Each is submitted by itself, so that no caller gets another's error.
+
+    Attributes:
+        thread: The thread that runs the event loop.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_empty: Callable[[], object]) -> None:
+        self.thread = threading.current_thread()
         self._loop = loop
         self._on_empty = on_empty
         self._waiting: deque[_Proposal] = deque()
+        self._retry: asyncio.TimerHandle | None = None
 
     def add(self, submit: Submit, timeout: float | None, commands: list[object], replies: list[Reply]) -> None:
         """Append proposals. The wait counts toward their timeout."""
@@ -65,24 +72,29 @@ class Backlog:
             else:
                 self._waiting.append(_Proposal(submit, deadline, copy, reply, expiry))
 
-    def drain(self) -> None:
-        """Submit what fits, and arrange to continue later."""
+    def drain(self) -> bool:
+        """Submit what fits, and arrange to continue later. Return whether nothing is left."""
         # The order of these steps ensures that Ctrl-C neither strands the backlog nor submits a proposal twice.
-        retry = self._loop.call_later(_RETRY_SECONDS, self.drain)
+        earlier, self._retry = self._retry, self._loop.call_later(_RETRY_SECONDS, self.drain)
+        if earlier is not None:
+            earlier.cancel()
+
         while self._waiting:
             submit, deadline, command, reply, expiry = proposal = self._waiting.popleft()
             try:
                 if not reply.done():
                     submit(deadline.left(), [command], [reply])
             except OverloadedError:
-                return self._waiting.appendleft(proposal)
+                self._waiting.appendleft(proposal)
+                return False
             except Exception as error:
                 reply.set_exception(error)
             if expiry is not None:
                 expiry.cancel()
 
-        retry.cancel()
+        self._retry.cancel()
         self._on_empty()
+        return True
 
 
 def _expire(reply: Reply) -> None:

@@ -71,12 +71,7 @@ class Requester:
         if not call.count:
             return []
         batch = BlockingBatch(call.count)
-        requests = self.bridge.requests
-        if call.is_proposal:
-            requests.keep_order()
-        tag, timeout = when_there_is_room(
-            lambda left: (requests.submit(batch, lambda tag: call.send(tag, left)), left), timeout
-        )
+        tag, timeout = when_there_is_room(lambda left: (self._send(batch, call, left), left), timeout)
         try:
             return batch.wait(_total_timeout(call, timeout), self.bridge.grace)
         except BaseException:

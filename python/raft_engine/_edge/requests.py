@@ -430,10 +430,8 @@ class Requests:
             if len(commands) == 1 and not isinstance(error, errors.OverloadedError):
                 return futures[0].set_exception(error)
 
-        for other in list(self._backlogs):
-            if other.is_closed():
-                self._backlogs.pop(other, None)
-        backlog = self._backlogs[loop] = Backlog(loop, functools.partial(self._backlogs.pop, loop))
+        self._forget_closed_loops()
+        backlog = self._backlogs[loop] = Backlog(loop, functools.partial(self._backlogs.pop, loop, None))
         try:
             backlog.add(submit, timeout, commands, futures)
         finally:
@@ -456,16 +454,19 @@ class Requests:
             batch.abandon()
             raise
 
+    def _forget_closed_loops(self) -> None:
+        for loop in self._backlogs.copy():
+            if loop.is_closed():
+                self._backlogs.pop(loop, None)
+
     def keep_order(self) -> None:
         """Submit the proposals that this thread has deferred. Raises `OverloadedError` if they have to wait."""
         self.submit_gathered()
         if self._backlogs:
-            try:
-                loop = asyncio.get_running_loop()
-            except RuntimeError:
-                return
-            if loop in self._backlogs:
-                raise queue_is_full()
+            self._forget_closed_loops()
+            for backlog in self._backlogs.copy().values():
+                if backlog.thread is threading.current_thread() and not backlog.drain():
+                    raise queue_is_full()
 
     def submit(self, waiter: Waiter, send: Callable[[int], None]) -> int:
         """Register a waiter, submit its requests by calling `send` with the first tag, and return that tag.

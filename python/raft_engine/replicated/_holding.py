@@ -10,6 +10,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import functools
 import math
 import os
 import threading
@@ -23,6 +24,7 @@ from .._edge.requests import running_loop
 from .._native import Holder
 from .._process import ProcessLocal
 from ..errors import LockLostError, RaftError
+from ._endings import Endings
 from ._scope import Scopes
 from ._steps import Attempt, Blocking, Caller, Steps, run_blocking
 
@@ -70,6 +72,7 @@ class Holdings:
     Attributes:
         claims: What to call when a command has finished a claim, by token.
         retry_at: When to claim from each queue again, after a block has failed.
+        unsubmitted: The commands that end leases and are waiting for room in the submission queue.
     """
 
     def __init__(self, connection: object) -> None:
@@ -77,6 +80,7 @@ class Holdings:
         self.holder = _MemoryHolder() if connection is None else Holder(connection)
         self.claims: dict[int, Callable[[], None]] = {}
         self.retry_at: dict[str, float] = {}
+        self.unsubmitted = Endings()
         self._endings: set[_Future] = set()
         self._runs: dict[str, tuple[float, float]] = {}  # When each lock was first acquired, and last released.
         self.close = weakref.finalize(self, _close, self.holder, self._endings, os.getpid())
@@ -225,7 +229,8 @@ class Held(ProcessLocal):
 
     def _end_in_background(self, verb: str, *args: Any) -> None:
         try:
-            ending = self._core.submit(f"{self._field}.{verb}", self._owner, *args)
+            submit = functools.partial(self._core.submit, f"{self._field}.{verb}", self._owner, *args)
+            ending = self._holdings.unsubmitted.submit(submit)
         except RaftError:  # The lease expires instead.
             return self._holdings.holder.forget(self.token)
         self._holdings.end_in_background(ending, self.token)

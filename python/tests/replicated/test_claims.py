@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import random
 import sys
+import threading
 
 import pytest
 import raft_engine
@@ -390,3 +391,19 @@ def test_claims_match_a_model(queue):
         max_examples=40, deadline=None, database=None, derandomize=True, suppress_health_check=list(HealthCheck)
     )
     run_state_machine_as_test(type("Model", (Model,), {"queue": queue}), settings=options)
+
+
+async def test_a_claim_ends_although_the_submission_queue_is_full(jobs, monkeypatch):
+    has_room, submit = threading.Event(), jobs._core._submit
+
+    def submit_if_there_is_room(data):
+        if not has_room.is_set():
+            raise raft_engine.OverloadedError("the queue is full")
+        return submit(data)
+
+    monkeypatch.setattr(jobs._core, "_submit", submit_if_there_is_room)
+    for job in range(3):
+        jobs.submit(job)
+    assert [await jobs.plain.get_async() for _ in range(3)] == [0, 1, 2]
+    has_room.set()
+    until(lambda: jobs.left() == ([], []), "the claims to end", seconds=SECONDS / 2)
