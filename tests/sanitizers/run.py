@@ -33,6 +33,8 @@ PARTS = ("servers", "programs", "stress", "bugs")
 SECONDS_PER_SEED = 60
 # A program that runs this much longer than it should has hung.
 GRACE_SECONDS = 300
+# These programs run the unoptimized simulator, which takes minutes with ThreadSanitizer.
+EXPECTED_SECONDS = {"simulate.c": 600, "tools.cpp": 600}
 
 
 class Bug(NamedTuple):
@@ -152,7 +154,8 @@ def run_servers(build):
 
 def run_programs(build):
     def check(source):
-        return str(source.relative_to(ROOT)), *build.run(build.compile(source))
+        seconds = EXPECTED_SECONDS.get(source.name, 0)
+        return str(source.relative_to(ROOT)), *build.run(build.compile(source), seconds=seconds)
 
     sources = [*PROGRAMS.glob("c/*.c"), *PROGRAMS.glob("cpp/*.cpp"), PROGRAMS / "c/abi/misuse.c"]
     with ThreadPoolExecutor(os.cpu_count()) as pool:
