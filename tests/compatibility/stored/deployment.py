@@ -33,6 +33,9 @@ TRANSIENT = {
     "UnreachableError",
 }
 
+# Inheriting the environment can fail with EFAULT while pytest changes it on another thread.
+_ENVIRONMENT = dict(os.environ)
+
 
 @dataclasses.dataclass
 class Plan:
@@ -194,7 +197,7 @@ class Deployment:
         options = ["--json", "--cluster", self.plan.cluster, "--secret-file", self.secret]
         options += [] if group == 1 else ["--group", group]
         command = [str(word) for word in (self.build.raftctl, *arguments, *options)]
-        result = subprocess.run(command, capture_output=True, text=True, timeout=2 * SECONDS)
+        result = subprocess.run(command, capture_output=True, text=True, timeout=2 * SECONDS, env=_ENVIRONMENT)
         assert result.returncode == 0, f"{' '.join(command)} failed:\n{result.stdout}{result.stderr}"
         return [json.loads(line) for line in result.stdout.splitlines()]
 
