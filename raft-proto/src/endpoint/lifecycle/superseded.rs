@@ -8,8 +8,8 @@
 //!
 //! Stopping the wrong group causes an outage, so nothing happens in case of doubt:
 //!
-//! - A lineage is later only if it has a later age ([`TERMS_PER_AGE`]) as well as higher revisions
-//!   (`types/log/beginning.rs`). Two recoveries from the same state usually have the same age.
+//! - A lineage is later only if it has a later age ([`TERMS_PER_AGE`]), and revisions above those with which the other
+//!   began (`types/log/beginning.rs`). Two recoveries from the same state usually have the same age.
 //! - A recovery counts only once it has been started, and a bootstrap never does, because it can happen by accident.
 //! - Only a server with a member's address and its name or ID is believed, so a restore can be tried out elsewhere.
 
@@ -20,9 +20,11 @@ use crate::endpoint::life::StopCause;
 use crate::endpoint::multi::groups::Slot;
 use crate::endpoint::start_refusal::StartRefusal;
 use crate::storage::Record;
-use crate::stored::{Standing, StoredGroup};
+use crate::stored::{Standing, StoredGroup, lineage_of};
 use crate::transport::RecoveredLineage;
-use crate::types::{Floor, GroupId, Lineage, Mark, Member, Revision, ServerId, Subject, TERMS_PER_AGE, Term, Time};
+use crate::types::{
+    Entry, Floor, GroupId, Lineage, Mark, Member, Revision, ServerId, Subject, TERMS_PER_AGE, Term, Time,
+};
 
 /// Returns the lineages in a data directory that began with a recovery or a restore, and have been started.
 pub(crate) fn recovered_lineages(groups: &StoredGroups) -> Vec<RecoveredLineage> {
@@ -39,7 +41,9 @@ fn recovered_lineage(group: &StoredGroup) -> Option<RecoveredLineage> {
 struct LocalCopy {
     lineage: Lineage,
     last_term: Term,
-    last_revision: Revision,
+    /// The revision at which the lineage began, or its last one while that is unknown. The last one cannot be used in
+    /// general, because an old group skips past the recovery's revisions when it elects a leader.
+    began_by: Revision,
     /// The members of the latest configuration.
     members: Vec<Member>,
 }
@@ -47,8 +51,13 @@ struct LocalCopy {
 impl LocalCopy {
     fn precedes(&self, theirs: &RecoveredLineage) -> bool {
         let is_later_age = theirs.term / TERMS_PER_AGE > self.last_term / TERMS_PER_AGE;
-        theirs.lineage != self.lineage && is_later_age && theirs.revision > self.last_revision
+        theirs.lineage != self.lineage && is_later_age && theirs.revision > self.began_by
     }
+}
+
+/// Returns the revision at which a lineage began, unless it began with a recovery or a restore.
+fn original_beginning(bootstrap_entry: &Entry, lineage: Lineage) -> Option<Revision> {
+    (lineage == lineage_of(bootstrap_entry)).then_some(bootstrap_entry.last_revision)
 }
 
 impl Endpoint {
@@ -101,14 +110,18 @@ impl Endpoint {
                 return None;
             }
             let members = group.raft.configuration().members.clone();
-            let (last_term, last_revision) = (group.raft.last().term, group.raft.last_revision());
-            return Some(LocalCopy { lineage: group.lineage, last_term, last_revision, members });
+            let (lineage, last_term) = (group.lineage, group.raft.last().term);
+            let beginning =
+                original_beginning(&group.bootstrap_entry, lineage).or(common.machine.beginning.of(lineage));
+            let began_by = beginning.unwrap_or(group.raft.last_revision());
+            return Some(LocalCopy { lineage, last_term, began_by, members });
         }
 
         let group = self.stored.get(id).filter(|group| group.standing() != Standing::NeedsReopen)?;
-        let (lineage, last_term, last_revision) = (group.lineage()?, group.log.last.term, group.log.last_revision);
+        let (lineage, last_term) = (group.lineage()?, group.log.last.term);
+        let began_by = original_beginning(&group.bootstrap_entry, lineage).unwrap_or(group.log.last_revision);
         let is_below_floor = group.log.last < Floor::in_lineage(self.shared.log.storage.floor(id), lineage);
-        (!is_below_floor).then(|| LocalCopy { lineage, last_term, last_revision, members: group.members().to_vec() })
+        (!is_below_floor).then(|| LocalCopy { lineage, last_term, began_by, members: group.members().to_vec() })
     }
 
     fn supersede(&mut self, now: Time, id: GroupId, reason: String) {

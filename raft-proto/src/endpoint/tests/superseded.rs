@@ -80,6 +80,24 @@ fn old_members_stop_in_any_order_of_starting() {
 }
 
 #[test]
+fn old_members_stop_although_their_revisions_have_passed_those_of_the_recovery() {
+    let mut cluster = recovered(1);
+    for id in [2, 3] {
+        cluster.start(id);
+        let now = cluster.now;
+        cluster.endpoint(id).set_wall_clock(now, crate::types::WallTime(1_800_000_000_000_000_000));
+    }
+    cluster.advance(SETTLE_MS);
+    let leader = cluster.wait_for_leader();
+    cluster.assert_applies(leader, b"in the old group", 100);
+    assert!(cluster.bootstrapped(leader).raft.last_revision() > 1 << 50, "the leader skips to the time of day");
+
+    cluster.start(1);
+    cluster.advance(SETTLE_MS);
+    assert_eq!([1, 2, 3].map(|id| cluster.is_superseded(id)), [false, true, true]);
+}
+
+#[test]
 fn old_members_stay_stopped_while_the_recovered_server_is_down() {
     let mut cluster = recovered(1);
     (1..=3).for_each(|id| cluster.start(id));
