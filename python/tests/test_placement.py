@@ -82,8 +82,12 @@ def test_a_removed_server_discards_one_group_and_returns(hosts):
     with pytest.raises(raft_engine.InvalidRequestError, match="member of group 2"):
         hosts.servers[3].discard_group(2, timeout=2)
     hosts.groups[3, 2].snapshot(timeout=SECONDS)
-    hosts.raftctl("remove 3 --group 2")
-    hosts.wait_for(3, 2, Placement.REMOVED)
+
+    def remove():  # A change of leader leaves the outcome unknown.
+        hosts.raftctl("remove 3 --group 2", code=None)
+        return hosts.servers[3].placements()[2] == Placement.REMOVED
+
+    until(remove, "server 3 to be removed")
 
     hosts.servers[3].discard_group(2, timeout=SECONDS)
     assert hosts.servers[3].placements() == {1: Placement.RUNNING, 2: Placement.DISCARDED, 3: Placement.RUNNING}
