@@ -59,13 +59,13 @@ class Hosts:
     def wait_for(self, id, group, placement):
         until(lambda: self.servers[id].placements().get(group) == placement, f"{placement} on server {id}")
 
-    def raftctl(self, words, *ids, code=0):
+    def raftctl(self, words, *ids, code=0, may_be_unknown=False):
         addresses = ",".join(self.addresses[id] for id in ids or self.addresses)
         environment = {"RAFT_CLUSTER": "test", "RAFT_ADDRESS": addresses, "PYTHONPATH": ":".join(sys.path)}
         command = [sys.executable, "-m", "raft_engine", *shlex.split(words)]
         options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "cwd": self.cluster.directory}
         done = subprocess.run(command, env=environment, text=True, **options)
-        assert code in (None, done.returncode), done.stdout
+        assert code in (None, done.returncode) or (may_be_unknown and done.returncode == 4), done.stdout
         return done.stdout
 
     def members(self, id, group):
@@ -83,11 +83,13 @@ def test_a_removed_server_discards_one_group_and_returns(hosts):
         hosts.servers[3].discard_group(2, timeout=2)
     hosts.groups[3, 2].snapshot(timeout=SECONDS)
 
-    def remove():  # A change of leader leaves the outcome unknown.
+    def remove_again():
         hosts.raftctl("remove 3 --group 2", code=None)
         return hosts.servers[3].placements()[2] == Placement.REMOVED
 
-    until(remove, "server 3 to be removed")
+    if "outcome unknown" in hosts.raftctl("remove 3 --group 2", may_be_unknown=True):  # The leader has changed.
+        until(remove_again, "server 3 to be removed")
+    hosts.wait_for(3, 2, Placement.REMOVED)
 
     hosts.servers[3].discard_group(2, timeout=SECONDS)
     assert hosts.servers[3].placements() == {1: Placement.RUNNING, 2: Placement.DISCARDED, 3: Placement.RUNNING}
